@@ -39,6 +39,7 @@ class LostPower(Struct, frozen=True):
         files: The loss of each file, by its path on the disk.
         names: The directory changes that were undone, newest first: `("made", path)`, `("removed", path)`,
             `("renamed", source, target)` or `("exchanged", path, other_path)`.
+        attributes: The paths that have got an earlier mode, owner or extended attribute back.
 
     Example:
         lost = cluster["s1"].lose_power()
@@ -47,9 +48,10 @@ class LostPower(Struct, frozen=True):
 
     files: dict[str, FileLoss]
     names: list[tuple[str, ...]]
+    attributes: list[str] = []
 
     def __bool__(self) -> bool:
-        return bool(self.files or self.names)
+        return bool(self.files or self.names or self.attributes)
 
 
 class DiskCounts(Struct, frozen=True):
@@ -344,6 +346,8 @@ def describe_loss(lost: LostPower, *, lists_files: bool = True) -> str:
         parts.append((f"{writes} lost{in_part}", files))
     if lost.names:
         parts.append((f"{pluralize(len(lost.names), 'directory change')} undone", _list_changes(lost)))
+    if lost.attributes:
+        parts.append(("new attributes lost", _abbreviate(lost.attributes)))
     return "; ".join(f"{count} ({files})" if lists_files else count for count, files in parts)
 
 

@@ -147,7 +147,8 @@ class DiskServer:
             rollback = self._disk.lose_power(seed)
         self._add_checkpoint(Occasion.REPLACED)
         self._invalidate(rollback.stale_inodes, rollback.stale_entries)
-        return {"files": msgspec.to_builtins(rollback.files), "names": rollback.names}
+        files = msgspec.to_builtins(rollback.files)
+        return {"files": files, "names": rollback.names, "attributes": rollback.attributes}
 
     def _change_files(self, command: Mapping[str, Any]) -> dict[str, object]:
         match command["how"]:

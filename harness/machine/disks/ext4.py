@@ -3,14 +3,15 @@
 ext4 has one running *transaction*. Directory entries, file sizes and the mapping of blocks belong to it, and
 reach the disk together when it is committed: 5 s after its first change, or earlier by a sync.
 
-File data is *written back* separately: by a sync of the file, after 30 s, or at once when the file replaces
-another one. A block that was already mapped is durable from then on. A new block is durable only once the
-transaction that maps it has been committed.
+File data is *written back* separately: by a sync of the file, or after 30 s. A block that was already mapped
+is durable from then on. A new block is durable only once the transaction that maps it has been committed.
+
+A file that replaces another one only *starts* its writeback. Its size joins the running transaction at once,
+but a commit does not wait for its data, so the file can be left with zeros.
 """
 
 import math
 from collections.abc import Callable, Iterable, Sequence
-from random import Random
 from typing import Protocol
 
 from msgspec import Struct
@@ -84,6 +85,10 @@ class Ext4Journal:
         """The last change already holds this file's old size, so resizing it again needs no new record."""
         self.failed_files: set[Ext4File] = set()
         """A sync of these files has failed."""
+        self.busy_files: dict[Ext4File, None] = {}
+        """The writeback of these files has started, in this order."""
+        self.direct_files: set[Ext4File] = set()
+        """These files may have blocks that O_DIRECT has brought only as far as the drive's cache."""
         self._clock = clock
         self._on_commit = on_commit
         self._now = clock()
@@ -104,6 +109,11 @@ class Ext4Journal:
         """Whether everything is durable, so that a new journal would behave like this one."""
         return not (self.changes or self._files_in_transaction or self._write_back_at or self.failed_files)
 
+    @property
+    def dirty_files(self) -> list["Ext4File"]:
+        """The files that await writeback, earliest first."""
+        return list(self._write_back_at)
+
     def catch_up(self) -> None:
         """Perform the commits and writebacks that have become due, in order."""
         now = self._clock()
@@ -113,6 +123,7 @@ class Ext4Journal:
             if self._next_due_at <= now:
                 self._now = self._next_due_at
                 if file is None or self._commit_at <= write_back_at:
+                    self.complete_writebacks()  # They have had seconds.
                     self.commit()
                 else:
                     file.write_back()
@@ -132,25 +143,35 @@ class Ext4Journal:
             self._start_transaction()
 
     def commit(self) -> None:
-        """Make the running transaction durable."""
+        """Make the running transaction durable. A writeback that has started completes just too late."""
         for file in self._files_in_transaction:
             file.on_commit()
         committed = self.changes
         self._clear_transaction()
-        if committed:
-            self._on_commit(committed)
+        self._on_commit(committed)
+        self.complete_writebacks()
+
+    def complete_writebacks(self) -> None:
+        """Let the drive finish the writebacks that have started."""
+        files, self.busy_files = self.busy_files, {}
+        for file in files:
+            file.complete_write_back()
+
+    def flush_drive(self) -> None:
+        """Write out the drive's cache, as every sync does."""
+        while self.direct_files:
+            self.direct_files.pop().write_ordered_blocks()
 
     def commit_first(self, count: int) -> None:
         """Make the first changes durable, as if a commit had happened before the others."""
-        if count:
-            for file in self._files_in_transaction:
-                file.write_ordered_blocks()
+        for file in self._files_in_transaction:
+            file.write_ordered_blocks()
         committed, self.changes = self.changes[:count], self.changes[count:]
         self._on_commit(committed)
 
     def sync(self) -> None:
         """Make everything durable."""
-        for file in list(self._write_back_at):
+        for file in self.dirty_files:
             file.write_back()
         self.commit()
 
@@ -176,27 +197,13 @@ class Ext4Journal:
                 states[change.file].blocks |= change.blocks
         return states
 
-    def write_at_random(self, random: Random, random_for_file: Callable[["Ext4File"], Random]) -> None:
-        """Perform a random part of the work that the kernel could have done before a power loss."""
-        if random.random() < 0.5:
-            # The kernel wrote back the beginning of each file, and then committed the transaction.
-            for file in list(self._write_back_at):
-                file.write_back_random_prefix(random_for_file(file))
-            self.commit()
-        else:
-            # The kernel committed earlier, and the later changes were in the next transaction.
-            committed = random.randint(0, len(self.changes))
-            self.commit_first(committed if committed >= self.atomic_prefix else 0)
-        # In either case, it was writing back mapped blocks when the power failed.
-        for file in list(self._write_back_at):
-            file.write_back_random_blocks(random_for_file(file))
-
     def reset(self) -> None:
         """Forget all pending work, after the files have been rolled back."""
         self._clear_transaction()
         self._next_due_at = math.inf
         self._write_back_at.clear()
         self.failed_files.clear()
+        self.busy_files.clear()
 
     def _start_transaction(self) -> None:
         self._commit_at = self._now + COMMIT_S
@@ -204,6 +211,7 @@ class Ext4Journal:
 
     def _clear_transaction(self) -> None:
         self._files_in_transaction.clear()
+        self.direct_files.clear()
         self.changes = []
         self.atomic_prefix = 0
         self.last_resized = None
@@ -223,6 +231,10 @@ class Ext4File:
         """The blocks that await writeback."""
         self.stale: OldBlocks = {}
         """The blocks whose sync has failed. The kernel considers them clean, but the disk has old data."""
+        self.last_long_write = range(0)
+        """The bytes of the last write that went beyond one sector, so that a power loss can cut it."""
+        self._started: set[int] = set()
+        """The dirty blocks whose writeback has started."""
         self._unmapped: set[int] = set()
         """The dirty blocks that are unreachable on the disk until a transaction maps them."""
         self._delayed: set[int] = set()
@@ -264,9 +276,15 @@ class Ext4File:
             return block not in self._delayed
         return self._is_uninitialized(block) or self._has_data(block)
 
+    def can_tear(self, block: int) -> bool:
+        """Whether a block can reach the disk in part. A new one is mapped only once it is complete."""
+        return block in self.dirty and block not in self._unmapped
+
     def write(self, offset: int, length: int) -> None:
         """Model a write."""
         end = offset + length
+        if offset % SECTOR + length > SECTOR:
+            self.last_long_write = range(offset, end)
         blocks = range(offset // BLOCK, _block_count(end))
         for block in blocks:
             if block not in self.dirty:
@@ -329,9 +347,22 @@ class Ext4File:
         self.join_transaction(affects_data=True)
 
     def flush_on_replace(self) -> None:
-        """Model `auto_da_alloc`: a file with delayed blocks is written back when it replaces another one."""
+        """Model `auto_da_alloc`: a file with delayed blocks starts its writeback when it replaces one."""
         if self._delayed:
-            self.write_back()
+            self.start_write_back()
+
+    def start_write_back(self) -> None:
+        """Allocate the delayed blocks, which read as zeros until the writeback completes and maps them."""
+        if self._delayed:
+            self._set_disk_size(max(self.disk_size, min(self.size, (max(self._delayed) + 1) * BLOCK)))
+            self._delayed.clear()
+            self.join_transaction(affects_data=True)
+        self._started = set(self.dirty)
+        self._journal.busy_files[self] = None
+
+    def complete_write_back(self) -> None:
+        """Write back the blocks for which that has started."""
+        self.write_back(self._started)
 
     def close(self) -> None:
         """Model a close. A file that was truncated to zero and rewritten counts as replacing itself."""
@@ -342,6 +373,7 @@ class Ext4File:
     def sync(self, *, only_data: bool = False) -> None:
         """Model `fsync` or `fdatasync`, which commits the whole transaction if this file is part of it."""
         self.write_back()
+        self._journal.flush_drive()
         needs_commit = self._is_data_in_transaction if only_data else self._is_in_transaction
         if needs_commit:
             self._journal.commit()
@@ -371,6 +403,8 @@ class Ext4File:
         else:
             written = {block: self.dirty[block] for block in blocks}
             self.dirty = {block: old for block, old in self.dirty.items() if block not in written}
+        if self._started:
+            self._started = self._started - written.keys()
         if self._unmapped and (mapped := self._unmapped & written.keys()):
             holes = dict.fromkeys(mapped, b"")
             self._journal.record(ExtentChange(file=self, size=self.disk_size, blocks=holes))
@@ -382,28 +416,17 @@ class Ext4File:
             self._journal.mark_clean(self)
         return written
 
-    def write_back_range(self, offset: int, length: int) -> None:
-        """Write back a range that was just written with O_DIRECT."""
-        self.write_back(range(offset // BLOCK, _block_count(offset + length)))
+    def send_to_drive(self, offset: int, length: int) -> None:
+        """Model O_DIRECT for a range that was just written. It stays in the drive's cache until a flush."""
+        blocks = set(range(offset // BLOCK, _block_count(offset + length)))
+        self._ordered |= blocks - self._unmapped
+        self.write_back(blocks & self._unmapped)  # The commit that maps these flushes the drive first.
+        self._journal.direct_files.add(self)
 
     def write_ordered_blocks(self) -> None:
         """Write back the blocks that a commit waits for."""
         self.write_back((self._ordered & self.dirty.keys()) - self._unmapped)
         self._ordered.clear()
-
-    def write_back_random_prefix(self, random: Random) -> None:
-        """Write back the dirty blocks in ascending order, up to a random one."""
-        blocks = sorted(self.dirty)
-        self.write_back(blocks[: random.randint(0, len(blocks))])
-
-    def write_back_random_blocks(self, random: Random) -> None:
-        """Write back a random subset of the mapped dirty blocks. The last of them may be torn."""
-        probability = random.random()
-        candidates = sorted(self.dirty.keys() - self._unmapped)
-        chosen = [block for block in candidates if random.random() < probability]
-        if chosen and random.random() < 0.5:
-            self.tear(chosen.pop(), SECTOR * random.randrange(1, BLOCK // SECTOR))
-        self.write_back(chosen)
 
     def tear(self, block: int, written_bytes: int) -> None:
         """Model a torn write, in which only the first bytes of a block reach the disk."""
@@ -464,6 +487,7 @@ class Ext4File:
         self._unmapped = {block for block in self._unmapped if not start <= block < stop}
         self._initialized = {block for block in self._initialized if not start <= block < stop}
         self._delayed &= self._unmapped
+        self._started &= self.dirty.keys()
         self._preallocated = _without(self._preallocated, start, stop)
         if not self.dirty:
             self._journal.mark_clean(self)

@@ -60,6 +60,8 @@ class FuseOperations:
             raise _os_error(errno.ENOSYS)
         with self._disk.lock:
             self._disk.catch_up()
+            for node_id in request.modified_ids():
+                self._disk.attributes.save_times(node_id)
             if self._disk.recorder is not None:
                 return self._disk.recorder.execute(handler, request, self._mount_owner)
             return handler(request) or b""
@@ -199,6 +201,8 @@ class FuseOperations:
         new = SetattrIn(*fuse.SETATTR_IN.unpack_from(request.body))
         if new.valid & Fattr.SIZE:
             self._inodes.content(request.node_id).truncate(new.size)
+        if new.valid & (Fattr.MODE | Fattr.UID | Fattr.GID) or not new.valid & Fattr.SIZE:
+            self._disk.attributes.save(request.node_id)
         if new.valid & Fattr.MODE:
             os.chmod(self._path(request), stat.S_IMODE(new.mode))  # noqa: PTH101 - the path is a string
         if new.valid & (Fattr.UID | Fattr.GID):
@@ -215,6 +219,7 @@ class FuseOperations:
         name, _, value = bytes(request.body[fuse.SETXATTR_IN.size :]).partition(b"\0")
         if name == _CAPABILITY_XATTR:
             raise _os_error(errno.EOPNOTSUPP)
+        self._disk.attributes.save(request.node_id)
         os.setxattr(self._path(request), name, value[:size], flags)  # type: ignore[attr-defined, unused-ignore]
         self._inodes.mark_metadata_changed(request.node_id)
 
@@ -230,6 +235,7 @@ class FuseOperations:
 
     def _removexattr(self, request: Request) -> None:
         (name,) = request.names()
+        self._disk.attributes.save(request.node_id)
         os.removexattr(self._path(request), name)  # type: ignore[attr-defined, unused-ignore]
         self._inodes.mark_metadata_changed(request.node_id)
 

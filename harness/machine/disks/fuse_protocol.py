@@ -59,6 +59,13 @@ class Opcode(IntEnum):
 
 
 NO_REPLY_OPCODES = frozenset({Opcode.FORGET.value, Opcode.BATCH_FORGET.value, Opcode.INTERRUPT.value})
+CREATING_OPCODES = frozenset({Opcode.CREATE, Opcode.TMPFILE, Opcode.MKDIR, Opcode.MKNOD, Opcode.SYMLINK})
+"""The replies to these begin with the node ID of a new inode."""
+_RENAMING_OPCODES = frozenset({Opcode.RENAME, Opcode.RENAME2})
+_MODIFYING_OPCODES = CREATING_OPCODES | {
+    *(Opcode.WRITE, Opcode.FALLOCATE, Opcode.SETATTR),
+    *(Opcode.LINK, Opcode.UNLINK, Opcode.RMDIR),
+}
 NOTIFY_INVAL_INODE, NOTIFY_INVAL_ENTRY = 2, 3
 
 WRITE_CACHE = 1
@@ -138,6 +145,12 @@ class Request(Struct):
     uid: int
     gid: int
     body: memoryview
+
+    def modified_ids(self) -> tuple[int, ...]:
+        """Return the node IDs of the existing inodes whose modification time the request may change."""
+        if self.opcode in _MODIFYING_OPCODES:
+            return (self.node_id,)
+        return (self.node_id, *RENAME_IN.unpack_from(self.body)) if self.opcode in _RENAMING_OPCODES else ()
 
     def names(self, offset: int = 0) -> list[str]:
         """Return the NUL-terminated strings that start at this offset of the body."""

@@ -2,14 +2,16 @@
 
 import errno
 import os
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from random import Random
 from threading import Event, Lock
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, NoReturn, TypeVar
 
 from msgspec import Struct, field
 
+from cutheal.harness.machine.disks import power_states
+from cutheal.harness.machine.disks.attribute_changes import AttributeChange, AttributeChanges
 from cutheal.harness.machine.disks.ext4 import Ext4File, Ext4Journal, UncommittedChange
 from cutheal.harness.machine.disks.file_content import FileContent, FileLoss
 from cutheal.harness.machine.disks.inodes import DirectoryEntry, InodeTable
@@ -17,6 +19,8 @@ from cutheal.harness.machine.disks.name_changes import NameChange, NameChanges
 
 if TYPE_CHECKING:
     from cutheal.harness.machine.disks.recording.recorder import Recorder
+
+Change = TypeVar("Change", bound=UncommittedChange)
 
 
 class IoFault(Struct, eq=False):
@@ -33,12 +37,14 @@ class Rollback(Struct, kw_only=True):
     Args:
         files: The loss of each file, by path.
         names: The kind and the paths of each directory change that was undone.
+        attributes: The paths whose mode, owner or extended attributes were restored.
         stale_entries: The directory entries that the kernel must drop from its cache.
-        stale_inodes: The node IDs of the files whose pages the kernel must drop from its cache.
+        stale_inodes: The node IDs whose pages and attributes the kernel must drop from its cache.
     """
 
     files: dict[str, FileLoss]
     names: list[tuple[str, ...]]
+    attributes: list[str]
     stale_entries: list[DirectoryEntry]
     stale_inodes: list[int]
 
@@ -58,6 +64,7 @@ class SimulatedDisk:
         self.journal = Ext4Journal(clock, self._on_commit)
         self.inodes = InodeTable(backing, trash, self.journal)
         self.names = NameChanges(self.inodes, self.journal)
+        self.attributes = AttributeChanges(self.inodes, self.journal)
         self.recorder: Recorder | None = None
         """While a recording is in progress, every request is executed through this."""
         self.writes = 0
@@ -87,7 +94,7 @@ class SimulatedDisk:
         if open_flags & os.O_DSYNC:  # O_SYNC includes this bit
             self.sync(node_id, only_data=open_flags & os.O_SYNC != os.O_SYNC)
         elif open_flags & os.O_DIRECT:  # type: ignore[attr-defined, unused-ignore]
-            content.model.write_back_range(offset, written)
+            content.model.send_to_drive(offset, written)
         return written
 
     def sync(self, node_id: int, *, only_data: bool) -> None:
@@ -141,34 +148,59 @@ class SimulatedDisk:
             self.slow_faults.remove(blocker)
         blocker.healed.set()
 
+    def undo_references(self) -> Counter[int]:
+        """Count the references to each inode that exist only so that a power loss can undo a change."""
+        names = _only(NameChange, self.journal.changes)
+        named_ids = (node_id for change in names for node_id in change.referenced_ids())
+        return Counter([*self.attributes.referenced_ids(), *named_ids])
+
+    def keep(self, state: power_states.PowerState) -> None:
+        """Make a part of the unsynced work durable, as ext4 may have done just before a power loss."""
+        node_ids = self.node_ids()
+        power_states.keep(state, self.journal, lambda model: self.inodes.relative_path(node_ids[model]))
+
+    def node_ids(self) -> dict[Ext4File, int]:
+        """Return the node ID for the model of each regular file."""
+        return {content.model: node_id for node_id, content in self._contents().items()}
+
     def lose_power(self, seed: int | None) -> Rollback:
         """Roll back everything that is not durable. With a seed, a random part of it survives."""
         self.catch_up()
         self._is_powered_off = False
         files, stale_inodes = self._roll_back_contents(seed)
-        undone = [change for change in reversed(self.journal.changes) if isinstance(change, NameChange)]
+        undone = self.journal.changes[::-1]
+        name_changes, attribute_changes = _only(NameChange, undone), _only(AttributeChange, undone)
+        stale_entries = [entry for change in name_changes for entry in change.entries]
+        for entry in stale_entries:
+            self.attributes.save_times(entry.parent)
+        stale_inodes += self.attributes.referenced_ids()
         self.journal.reset()
-        names = self.names.undo(undone)
+        names = self.names.undo(name_changes)
+        attributes = list(
+            filter(None, map(self.inodes.relative_path, self.attributes.undo(attribute_changes)))
+        )
+        self.attributes.discard(attribute_changes)
         self.inodes.forget_durable()
-        stale_entries = [entry for change in undone for entry in change.entries]
-        return Rollback(files=files, names=names, stale_entries=stale_entries, stale_inodes=stale_inodes)
+        return Rollback(
+            files=files,
+            names=names,
+            attributes=attributes,
+            stale_entries=stale_entries,
+            stale_inodes=stale_inodes,
+        )
 
     def _roll_back_contents(self, seed: int | None) -> tuple[dict[str, FileLoss], list[int]]:
         """Return the losses by path, and the node IDs of all files that have changed."""
-        node_ids = {content.model: node_id for node_id, content in self._contents().items()}
-
-        def random_for_file(model: Ext4File) -> Random:
-            # Seeding by path makes the result for one file independent of the other files.
-            return Random(f"{seed} {self.inodes.relative_path(node_ids[model])}")
-
+        node_ids = self.node_ids()
         without_seed = self.journal.durable_states()
         if seed is not None:
-            self.journal.write_at_random(Random(seed), random_for_file)
+            self.keep(seed)
         losses: dict[str, FileLoss] = {}
         changed: list[int] = []
         for model, durable in self.journal.durable_states().items():
             node_id = node_ids[model]
             blocks_kept = len(without_seed[model].blocks) - len(durable.blocks)
+            self.attributes.save_times(node_id)  # The rollback itself must not count as a modification.
             loss = self.inodes.content(node_id).roll_back(durable, blocks_kept)
             if loss:
                 changed.append(node_id)
@@ -189,8 +221,13 @@ class SimulatedDisk:
         raise OSError(errno.EIO, os.strerror(errno.EIO))
 
     def _on_commit(self, changes: Sequence[UncommittedChange]) -> None:
-        self.names.discard([change for change in changes if isinstance(change, NameChange)])
+        self.attributes.discard(_only(AttributeChange, changes))
+        self.names.discard(_only(NameChange, changes))
         self.inodes.forget_durable()
+
+
+def _only(kind: type[Change], changes: Iterable[UncommittedChange]) -> list[Change]:
+    return [change for change in changes if isinstance(change, kind)]
 
 
 def _count_call(faults: Iterable[IoFault]) -> None:

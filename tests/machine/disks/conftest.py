@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness.machine.disks.mount import DEVICE
+from tests.machine.disks.both_disks import ReplayerProcess, run_replayer
 from tests.machine.disks.machine import Machine, start_machine
 
 NOBODY = 65534
@@ -36,3 +37,9 @@ def machine() -> Iterator[Machine]:
     """A machine for tests that do not depend on the user."""
     with start_machine(USERS[-1] if IS_WORLD_ACCESSIBLE else USERS[0]) as machine:
         yield machine
+
+
+@pytest.fixture(scope="module")
+def replayer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ReplayerProcess]:
+    """The replayer process. The tests are skipped if it cannot mount an ext4 image, which needs root."""
+    yield from run_replayer(tmp_path_factory.mktemp("mounts"))

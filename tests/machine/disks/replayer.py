@@ -9,6 +9,7 @@ stdout is the result. All mounts end with the process.
 import ctypes
 import errno
 import json
+import mmap
 import os
 import re
 import subprocess
@@ -27,6 +28,7 @@ CLOCK_REALTIME_COARSE = 5
 """This clock advances once per kernel tick, as file timestamps do."""
 MIB = 1 << 20
 RENAME_EXCHANGE = 2
+WRITE_WITHOUT_WAIT = 2
 WAIT_WRITE_AND_WAIT = 7
 """All three flags of `sync_file_range`."""
 WRITE_TIMEOUT_REAL_S = 60.0
@@ -119,6 +121,16 @@ class Replayer:
             self._wait_for_the_kernel()
         return None
 
+    def race(self, program: list[list[Any]]) -> None:
+        """Perform operations as a program does, without waiting for the device between them."""
+        for call, *arguments in program:
+            getattr(self, f"_{call}")(*arguments)
+        self._wait_for_the_kernel()
+
+    def round_trip(self) -> None:
+        """Ask the disk something. The kernel reports a close in the background, but before this request."""
+        os.statvfs(".")
+
     def _unmount(self, name: str) -> None:
         os.chdir("/")
         while self._files:
@@ -153,6 +165,23 @@ class Replayer:
 
     def _write(self, slot: int, offset: int, size: int, letter: str) -> None:
         os.pwrite(self._file(slot), letter.encode() * size, offset)
+
+    def _write_direct(self, name: str, offset: int, letter: str) -> None:
+        file = os.open(name, os.O_WRONLY | os.O_DIRECT)
+        with mmap.mmap(-1, 4096) as aligned:
+            aligned.write(letter.encode() * 4096)
+            os.pwrite(file, aligned, offset)
+        os.close(file)
+
+    def _start_write_back(self, slot: int) -> None:
+        """Do what the kernel does by itself after 30 s."""
+        LIBC.sync_file_range(self._file(slot), ctypes.c_long(0), ctypes.c_long(0), WRITE_WITHOUT_WAIT)
+
+    def _chmod(self, name: str, mode: int) -> None:
+        Path(name).chmod(mode)
+
+    def _setxattr(self, name: str, value: str) -> None:
+        os.setxattr(name, "user.version", value.encode())
 
     def _truncate(self, slot: int, size: int) -> None:
         os.ftruncate(self._file(slot), size)
@@ -217,7 +246,13 @@ def _describe(path: Path) -> Any:
     if path.is_dir():
         return "directory"
     runs = re.finditer(rb"(.)\1*", path.read_bytes(), re.DOTALL)
-    return [path.stat().st_nlink, *(f"{run[1].decode('latin-1')!r} to {run.end()}" for run in runs)]
+    attributes = [f"{name}={os.getxattr(path, name).decode()}" for name in os.listxattr(path)]
+    attributes += ["executable"] if path.stat().st_mode & 0o100 else []
+    return [
+        path.stat().st_nlink,
+        *(f"{run[1].decode('latin-1')!r} to {run.end()}" for run in runs),
+        *attributes,
+    ]
 
 
 def main() -> None:

@@ -3,17 +3,9 @@
 `PROGRAMS=10000 pytest -n0 tests/machine/disks/test_against_ext4.py` generates more sequences of operations.
 """
 
-import json
 import os
 import re
-import socket
-import subprocess
-import sys
-import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
-from pathlib import Path
-from threading import Thread
 from typing import Any
 
 import pytest
@@ -21,9 +13,8 @@ from hypothesis import Phase, assume, given, settings
 from hypothesis import strategies as st
 
 from cutheal.harness.machine.disks import ext4
-from cutheal.harness.machine.disks.fuse_session import FuseSession
-from cutheal.harness.machine.disks.mount import ACK
 from cutheal.harness.machine.disks.simulated_disk import SimulatedDisk
+from tests.machine.disks.both_disks import ManualClock, ReplayerProcess, simulated_disk
 from tests.machine.disks.replayer import tree
 
 PROGRAMS = int(os.environ.get("PROGRAMS", "15"))
@@ -32,77 +23,6 @@ ATTEMPTS = 3
 
 Call = tuple[Any, ...]
 Tree = dict[str, Any]
-
-
-class ReplayerProcess:
-    """Calls the methods of `Replayer` in a child process, which has its own mount namespace."""
-
-    def __init__(self, process: subprocess.Popen[str]) -> None:
-        self._process = process
-
-    def __call__(self, call: str, *arguments: Any) -> Any:
-        assert self._process.stdin
-        assert self._process.stdout
-        self._process.stdin.write(json.dumps([call, *arguments]) + "\n")
-        self._process.stdin.flush()
-        return json.loads(self._process.stdout.readline())
-
-
-@pytest.fixture(scope="module")
-def replayer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ReplayerProcess]:
-    """The replayer process. The tests are skipped if it cannot mount an ext4 image, which needs root."""
-    command = [sys.executable, "-m", "tests.machine.disks.replayer", str(tmp_path_factory.mktemp("mounts"))]
-    root = Path(__file__).parents[3]
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with subprocess.Popen(command, cwd=root, text=True, **pipes) as process:
-        replayer = ReplayerProcess(process)
-        try:
-            replayer("mount_ext4")
-        except (json.JSONDecodeError, BrokenPipeError):
-            reason = process.communicate()[1].splitlines()[-1]
-            pytest.skip(f"no ext4 can be mounted here: {reason}")
-        replayer("power_off_ext4")
-        yield replayer
-        process.stdin.close()
-
-
-class ManualClock:
-    """A clock that advances only when the test sets it."""
-
-    now = 0.0
-
-    def __call__(self) -> float:
-        return self.now
-
-
-@contextmanager
-def simulated_disk(replayer: ReplayerProcess) -> Iterator[tuple[SimulatedDisk, ManualClock, Path]]:
-    """Serve a simulated disk to the replayer. Yield it with its clock and its backing directory."""
-    with tempfile.TemporaryDirectory() as name, socket.socket(socket.AF_UNIX) as server:
-        directory, clock = Path(name), ManualClock()
-        for subdirectory in ("backing", "trash"):
-            (directory / subdirectory).mkdir()
-        disk = SimulatedDisk(directory / "backing", directory / "trash", clock)
-        server.bind(f"{name}/mounts")
-        server.listen()
-
-        def serve() -> None:
-            connection, _ = server.accept()
-            with connection:
-                session = FuseSession(socket.recv_fds(connection, 64, 1)[1][0], disk, (0, 0))
-                connection.sendall(ACK)
-            session.serve()
-
-        thread = Thread(target=serve)
-        thread.start()
-        replayer("mount_simulated", f"{name}/mounts")
-        try:
-            yield disk, clock, directory / "backing"
-        finally:
-            replayer("unmount_simulated")
-            thread.join()
-            for _, inode in disk.inodes:  # only the root and the trash remain
-                os.close(inode.fd)
 
 
 # A program is a list of calls. When time passes in it, the simulated disk's clock is advanced. On the real
@@ -206,15 +126,17 @@ def run_on_ext4(
 
 
 def run_on_simulated_disk(
-    replayer: ReplayerProcess, program: list[Call], clock: ManualClock
+    replayer: ReplayerProcess, program: list[Call], disk: SimulatedDisk, clock: ManualClock
 ) -> list[str | None]:
-    """Run a program on the simulated disk, and return the result of each call."""
+    """Run a program on the simulated disk, and return the result of each call. The drive is fast."""
     results = []
     for name, *arguments in program:
         if name.endswith(" s pass"):
             clock.now += int(name.split()[0])
         else:
             results.append(replayer("do", name, *arguments))
+            with disk.lock:  # On the real ext4, the replayer waits for the device.
+                disk.journal.complete_writebacks()
     return results
 
 
@@ -223,7 +145,7 @@ def assert_same_result(replayer: ReplayerProcess, program: list[Call]) -> Tree:
     for _ in range(ATTEMPTS):
         real = run_on_ext4(replayer, program)
         with simulated_disk(replayer) as (disk, clock, backing):
-            results = run_on_simulated_disk(replayer, program, clock)
+            results = run_on_simulated_disk(replayer, program, disk, clock)
             disk.lose_power(None)
             simulated = results, tree(backing)
         if real == simulated:
@@ -242,7 +164,7 @@ SYNCED_FILES = [
 WRITE_NEW_FILE = [("open", 0, "next", "new"), ("write", 0, 0, 3, "n")]
 SYNC_LOG = [("write", 1, 0, 1, "x"), ("fsync", 1)]
 RULES: dict[str, tuple[list[Call], Tree]] = {
-    "a file that replaces another one keeps its data": (
+    "a file that replaces another one has its data once the drive is done": (
         [*WRITE_NEW_FILE, ("rename", "next", "conf"), *SYNC_LOG],
         {"conf": [1, "'n' to 3"], "log": [1, "'x' to 1"]},
     ),
@@ -250,7 +172,7 @@ RULES: dict[str, tuple[list[Call], Tree]] = {
         [*WRITE_NEW_FILE, *SYNC_LOG],
         {"conf": [1, "'o' to 3"], "log": [1, "'x' to 1"], "next": [1]},
     ),
-    "a truncated and rewritten file keeps its data once closed": (
+    "a truncated and rewritten file has its data once closed, and the drive is done": (
         [("close", 0), ("open", 0, "conf", "empty"), ("write", 0, 0, 3, "n"), ("close", 0), *SYNC_LOG],
         {"conf": [1, "'n' to 3"], "log": [1, "'x' to 1"]},
     ),
@@ -261,6 +183,14 @@ RULES: dict[str, tuple[list[Call], Tree]] = {
     "data appended within a block becomes zeros": (
         [("write", 0, 3, 3, "n"), *SYNC_LOG],
         {"conf": [1, "'o' to 3", "'\\x00' to 6"], "log": [1, "'x' to 1"]},
+    ),
+    "a mode and an extended attribute are lost": (
+        [("chmod", "conf", 0o755), ("setxattr", "conf", "2")],
+        {"conf": [1, "'o' to 3"], "log": [1]},
+    ),
+    "a mode and an extended attribute are kept by any commit": (
+        [("chmod", "conf", 0o755), ("setxattr", "conf", "2"), *SYNC_LOG],
+        {"conf": [1, "'o' to 3", "user.version=2", "executable"], "log": [1, "'x' to 1"]},
     ),
     "directory changes are durable after 5 s": (
         [*WRITE_NEW_FILE, ("5 s pass",)],
@@ -359,6 +289,8 @@ class BackgroundWork:
         monkeypatch.setattr(ext4.Ext4Journal, "commit", record_commit)
         monkeypatch.setattr(ext4.Ext4Journal, "commit_first", record_commit_first)
         monkeypatch.setattr(ext4.Ext4File, "write_back", record_write_back)
+        # A commit during a writeback cannot be forced. `test_racing_ext4.py` covers that.
+        monkeypatch.setattr(ext4.Ext4File, "start_write_back", lambda _: None)
         # A torn write cannot be forced on the real disk.
         monkeypatch.setattr(ext4.Ext4File, "tear", lambda file, block, _: file.write_back([block]))
 
@@ -373,7 +305,7 @@ def test_a_seeded_power_loss_leaves_a_state_that_ext4_can_produce(
     with simulated_disk(replayer) as (disk, clock, backing), pytest.MonkeyPatch.context() as monkeypatch:
         results, lengths = list[str | None](), list[int]()
         for step in program:
-            results += run_on_simulated_disk(replayer, [step], clock)
+            results += run_on_simulated_disk(replayer, [step], disk, clock)
             with disk.lock:
                 disk.catch_up()
             lengths.append(len(disk.journal.changes))

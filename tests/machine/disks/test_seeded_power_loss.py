@@ -71,7 +71,8 @@ def test_overwritten_blocks_survive_in_any_order_and_appended_ones_as_a_prefix(
     )
     assert {b"o" * BLOCK * BLOCKS, b"n" * BLOCK * BLOCKS} <= {*heads}
     assert any(b"no" in head and b"on" in head for head in heads)
-    assert all({*tail} <= {*b"n"} for tail in tails)
+    assert all({*tail.rstrip(b"\0")} <= {*b"n"} for tail in tails)
+    assert any(tail.endswith(b"\0") for tail in tails)  # The commit has overtaken their writeback.
     assert {b"", b"n" * BLOCK * BLOCKS} < {*tails}
     assert {len(survived) % BLOCK for survived in results} == {0}
     assert any(
