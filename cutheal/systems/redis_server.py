@@ -63,6 +63,11 @@ LOSS_IN_REWRITE = (
     "Redis syncs nothing while it rewrites its log or saves a snapshot, so a power loss discards the writes "
     'of that time. The setting "no-appendfsync-on-rewrite": False prevents that.'
 )
+DAMAGED_TAIL = (
+    "A power loss can leave zeros at the end of Redis's log, and Redis then refuses to start until an "
+    "operator runs redis-check-aof --fix. From Redis 8.4 on, the setting "
+    '"aof-load-corrupt-tail-max-size": "1mb" cuts them off.'
+)
 LOSS_IN_RESTART = (
     "A primary that is killed returns without its data, and its replicas then copy it. The settings "
     f'"appendonly": True and "appendfsync": "always" prevent that. {ONLY_FAILOVER_REMAINS}'
@@ -211,6 +216,8 @@ class RedisServer(WithAccount):
             # The text about `appendfsync` is then that of "restart", which a power loss shows too.
             other = [] if is_durable else [LOSS_WITHOUT_LOG]
             losses = {**losses, "power_loss": " ".join([*other, LOSS_IN_REWRITE])}
+        if is_durable and self._setting("aof-load-corrupt-tail-max-size") in (None, 0, "0"):
+            losses = {**losses, "power_loss": f"{losses.get('power_loss', '')} {DAMAGED_TAIL}".lstrip()}
         return ReplicatedStore(
             functions={
                 "write": lambda client, key, value: call(client, "SET", key, value),

@@ -4,7 +4,7 @@ import pytest
 
 from cutheal import ProgramError, Unsupported
 from cutheal.systems import Redis, RedisCluster, RedisSentinel
-from cutheal.systems.redis_server import UNKNOWN_DURABILITY, UNREAD_FILE
+from cutheal.systems.redis_server import DAMAGED_TAIL, UNKNOWN_DURABILITY, UNREAD_FILE
 from tests.systems.contract import require
 
 SAFE = "appendonly yes\nappendfsync always\n"
@@ -54,7 +54,7 @@ def write(tmp_path):
 def believed(system):
     """Return whether cutheal takes `appendonly` to be on, and `appendfsync` to be always."""
     store = require(system).clients().replicated
-    return store.durable, "power_loss" not in store.known_losses
+    return store.durable, store.known_losses["power_loss"] == DAMAGED_TAIL
 
 
 @pytest.mark.parametrize(("files", "settings", "is_safe"), CASES.values(), ids=CASES)

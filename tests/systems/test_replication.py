@@ -192,7 +192,7 @@ def test_what_a_system_leaves_out_is_a_fact_and_no_note(cluster_factory):
         (
             Redis(nodes=3, settings={**APPEND_ONLY, "no-appendfsync-on-rewrite": "yes"}),
             "power_loss",
-            {"no-appendfsync-on-rewrite": False},
+            {"no-appendfsync-on-rewrite": False, "aof-load-corrupt-tail-max-size": "1mb"},
         ),
     ],
     ids=[
