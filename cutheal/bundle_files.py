@@ -74,19 +74,6 @@ def writing(bundle: Path, name: str) -> Iterator[Path]:
     _add_to_list(bundle, [name])
 
 
-@contextmanager
-def writing_directory(bundle: Path, name: str) -> Iterator[Path]:
-    """Yield the path of a directory that the block creates in a bundle, and list all that is in it."""
-    path = _prepare(bundle, name)
-    try:
-        yield path
-    except Exception:
-        with suppress(OSError):
-            _remove_tree(path)
-        raise
-    _add_to_list(bundle, [name, *(f"{name}/{entry}" for entry in _entries(path))])
-
-
 def write_text(bundle: Path, name: str, text: str) -> None:
     """Write a text file into a bundle. The caller has masked the text, or the name begins with `PRIVATE`."""
     with writing(bundle, name) as path:
@@ -99,7 +86,7 @@ def is_own_file(bundle: Path, name: str) -> bool:
 
 
 def pack_bundle(bundle: Path) -> bytes:
-    """Return cutheal's files in a bundle as an archive, which keeps the links and modes of data files."""
+    """Return cutheal's files in a bundle as an archive."""
     buffer = BytesIO()
     with tarfile.open(fileobj=buffer, mode="w:gz", compresslevel=1) as archive:
         for name in sorted(_read_list(bundle)):
@@ -116,8 +103,7 @@ def unpack_bundle(packed: bytes, preferred: Path) -> Path:
             members = archive.getmembers()
             _check_members(members)
             for member in members:
-                if not member.name.startswith(f"{PRIVATE}/") or member.name.count("/") == 1:
-                    member.uid, member.gid = os.getuid(), os.getgid()  # Only data files keep their owners.
+                member.uid, member.gid = os.getuid(), os.getgid()
             archive.extraction_filter = lambda member, _: member  # The built-in filters change modes.
             archive.extractall(bundle, members, numeric_owner=True)
     except (tarfile.TarError, EOFError) as error:
@@ -128,13 +114,10 @@ def unpack_bundle(packed: bytes, preferred: Path) -> Path:
 
 def _check_members(members: list[tarfile.TarInfo]) -> None:
     """Refuse an archive that would write outside its directory."""
-    links = {PurePosixPath(member.name) for member in members if member.issym()}
     for member in members:
-        paths = [PurePosixPath(member.name), *([PurePosixPath(member.linkname)] if member.islnk() else [])]
-        for path in paths:
-            is_through_link = not links.isdisjoint(path.parents) or (path in links and not member.issym())
-            if path.is_absolute() or ".." in path.parts or is_through_link:
-                raise tarfile.TarError(f"{path} is outside the bundle")
+        path = PurePosixPath(member.name)
+        if path.is_absolute() or ".." in path.parts or not (member.isfile() or member.isdir()):
+            raise tarfile.TarError(f"{path} is no file of the bundle")
 
 
 def _prepare(bundle: Path, name: str) -> Path:
@@ -156,7 +139,7 @@ def _clear(bundle: Path) -> bool:
         elif _is_reserved(name):
             return False
     if (bundle / PRIVATE).exists():
-        _remove_tree(bundle / PRIVATE)
+        shutil.rmtree(bundle / PRIVATE)
     for path in list(bundle.iterdir()):
         if path.name in listed or path.name == LIST_FILE:
             path.unlink()
@@ -191,7 +174,7 @@ def _checksum(path: Path) -> str:
         if stat.S_ISREG(mode):
             with path.open("rb") as file:
                 return hashlib.file_digest(file, "sha256").hexdigest()
-    except OSError:  # The files of a crash point may have any mode.
+    except OSError:
         return "unreadable"
     return _DIRECTORY if stat.S_ISDIR(mode) else stat.filemode(mode)
 
@@ -211,12 +194,3 @@ def _add_to_list(bundle: Path, names: list[str]) -> None:
     if (bundle / LIST_FILE).exists():
         with (bundle / LIST_FILE).open("a", encoding="utf-8") as file:
             file.writelines(json.dumps([name, _checksum(bundle / name)]) + "\n" for name in names)
-
-
-def _remove_tree(directory: Path) -> None:
-    """Remove a directory. The files of a crash point may include directories that nobody can change."""
-    for parent, names, _ in os.walk(directory):
-        for child in (Path(parent, name) for name in names):
-            if not child.is_symlink():
-                child.chmod(0o700)
-    shutil.rmtree(directory)

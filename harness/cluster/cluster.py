@@ -466,13 +466,13 @@ class Cluster(NodecoreClusterMembers):
         return self._faults.lose_power(seed)
 
     def crash_points(
-        self, *, power_loss: bool = False, budget_real_s: float = 120
+        self, *, power_loss: bool = False, budget_real_s: float | None = None, part: tuple[int, int] = (0, 1)
     ) -> "lazy_types.CrashPoints":
         """Record what the nodes do to their disks during a block, and then restart them from its instants.
 
         Each turn of the loop kills all nodes, and starts them from the files that they had just before one
-        step of one node. Steps that look alike are tried once, and rare ones first. After the loop, the nodes
-        run on the files that they had before it. This call is experimental.
+        step of one node. There is a point before and after each distinct step, and rare ones come first.
+        After the loop, the nodes run on the files that they had before it. This call is experimental.
 
         Example:
             with cluster.crash_points() as points:
@@ -484,15 +484,18 @@ class Cluster(NodecoreClusterMembers):
                     assert s1.api.get("/orders") == ["book"]
 
         Args:
-            power_loss: Whether each point also loses what the nodes had not synced.
-            budget_real_s: After this many wall-clock seconds, the loop begins no further point.
+            power_loss: Whether each point also loses what the nodes had not synced. It then has a turn for
+                each state that differs: with none of that, with only names and sizes, and with torn writes.
+            budget_real_s: With this, the loop goes on to further points and random states, but begins none
+                after this many wall-clock seconds.
+            part: `(index, count)` tries only one of `count` parts of the points, counted from 0.
 
         Raises:
             Unsupported: The cluster lacks `disk=True`, or its nodes share a volume. At the end of the block:
                 the recording is too large, or the test has changed a running node's files or the members.
             FaultNotApplied: No node has changed a file during the block.
         """
-        return self.parts.crash_points(power_loss=power_loss, budget_real_s=budget_real_s)
+        return self.parts.crash_points(power_loss=power_loss, budget_real_s=budget_real_s, part=part)
 
     def heal(self) -> None:
         """Heal every network, clock and disk fault, and verify the result.
@@ -890,6 +893,8 @@ class Cluster(NodecoreClusterMembers):
         no_answer: Sequence[type[Exception]] = (),
         stories: Sequence[str] | Callable[[str], object] | None = None,
         refills: bool | None = None,
+        budget_real_s: float | None = None,
+        part: tuple[int, int] = (0, 1),
         **functions: Callable[..., Any],
     ) -> "lazy_types.ReplicationResult":
         """Write and delete keys during a fault, and check that all nodes end with the same, correct data.
@@ -915,6 +920,8 @@ class Cluster(NodecoreClusterMembers):
             stories: The names of the stories to play, or a predicate on a name. The default is all.
             refills: Whether a node that has lost its data rejoins by itself. False rules the scenarios with
                 an empty node out. Unless it is True, such a node that refuses to run is a gap.
+            budget_real_s: As in `crash_points`, for the scenarios "crash_points" and "power_loss".
+            part: Likewise.
             functions: `write`, `delete` and `read` in place of a store, as in `check`.
 
         Returns:
@@ -941,6 +948,8 @@ class Cluster(NodecoreClusterMembers):
             no_answer,
             stories,
             refills,
+            budget_real_s,
+            part,
         )
         with skimming_logs():
             return preparation.check_replication(self.parts, plan)

@@ -124,17 +124,15 @@ class ClusterParts:
         return Recording(self)
 
     def crash_points(
-        self, *, power_loss: bool, budget_real_s: float, budget_argument: str = "budget_real_s"
+        self, *, power_loss: bool, budget_real_s: float | None, part: tuple[int, int]
     ) -> "CrashPoints":
-        """Implement `Cluster.crash_points`. The summary advises raising the budget with `budget_argument`."""
+        """Implement `Cluster.crash_points`."""
         from cutheal.harness.cluster.crash_points.points import CrashPoints
         from cutheal.harness.cluster.crash_points.run import CrashPointRun
+        from cutheal.harness.cluster.crash_points.selection import PointSelection
 
-        return CrashPoints(
-            CrashPointRun(
-                self, power_loss=power_loss, budget_real_s=budget_real_s, budget_argument=budget_argument
-            )
-        )
+        run = CrashPointRun(self, PointSelection(budget_real_s, part), power_loss=power_loss)
+        return CrashPoints(run, self.nodes[0].state.on_progress)
 
     def crash_point_since(self, since: float) -> "CrashPointRun | None":
         """Return the run from whose crash point the nodes were last started, after a CLOCK_MONOTONIC time."""
@@ -199,7 +197,9 @@ class ClusterParts:
 
     def has_checked_since(self, since: float) -> bool:
         """Return whether a check that applies, a drill or crash points have run since a time."""
-        return self.checked_at >= since or bool(self.drills_since(since) or self.crash_point_runs)
+        return self.checked_at >= since or bool(
+            self.drills_since(since) or any(run.turns.total for run in self.crash_point_runs)
+        )
 
     def review(self, since: float, *, has_passed: bool) -> None:
         """Observe what shows only when a test has ended. It began at the CLOCK_MONOTONIC time."""

@@ -58,7 +58,7 @@ def _record_crash_points(directory: Path, target: Path) -> None:
     target.parent.mkdir(exist_ok=True)
     with tarfile.open(target, "x:gz") as archive:
         for mode in ("namespaces", "proxies"):
-            (point,) = directory.glob(f"bundles/*test_crash_point-{mode}-*/private/crash-point")
+            (point,) = directory.glob(f"bundles/*test_crash_point-{mode}-*/private/crash-point.tar")
             archive.add(point, mode)
 
 

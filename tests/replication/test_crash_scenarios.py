@@ -30,12 +30,11 @@ DURABLE = [durable.DurableElections, durable.DurablePrimary, durable.DurableQuor
 
 @pytest.fixture
 def small_run(monkeypatch):
-    """A small load, and time for all points, so that a busy machine finds the same bugs."""
+    """A small load."""
     monkeypatch.setattr(load, "BACKLOG_CHANGES", 60)
     monkeypatch.setattr(crash_rounds, "BURST_CHANGES", 9)
     monkeypatch.setattr(crash_rounds, "LOAD_KEYS_PER_CLIENT", 3)
     monkeypatch.setattr(load, "ENOUGH_FRACTION", 0)
-    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 800)
 
 
 def cluster_of(cluster_factory, quirk):
@@ -78,10 +77,20 @@ def test_a_store_that_never_syncs_survives_crashes_and_fails_a_power_loss(cluste
 
 
 @pytest.mark.usefixtures("small_run")
-def test_a_store_that_syncs_survives_a_power_loss(cluster_factory, monkeypatch):
-    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 10)
+def test_a_store_that_syncs_survives_a_power_loss(cluster_factory):
     cluster = durable_cluster(cluster_factory, durable.DurableQuorum)
-    assert cluster.check_replication("power_loss", KEYS, conflicts="latest").verdict == "passed"
+    assert (
+        cluster.check_replication("power_loss", KEYS, budget_real_s=10, conflicts="latest").verdict
+        == "passed"
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("small_run")
+def test_a_torn_tail_that_was_not_cut_off_shows_at_the_second_restart(cluster_factory):
+    cluster = durable_cluster(cluster_factory, durable.KeepsTornTail)
+    with pytest.raises(NodeDied, match="damaged at byte"):
+        cluster.check_replication("power_loss", KEYS, conflicts="latest", **BRIEFLY)
 
 
 @pytest.mark.usefixtures("small_run")
@@ -122,20 +131,18 @@ def test_a_store_with_its_data_elsewhere_is_not_tested(cluster_factory):
 
 @pytest.mark.usefixtures("small_run")
 @pytest.mark.cutheal_accept("outside-state")
-def test_data_elsewhere_is_noticed_even_if_only_the_last_point_is_tried(cluster_factory, monkeypatch):
-    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
+def test_data_elsewhere_is_noticed_even_if_only_the_last_point_is_tried(cluster_factory):
     cluster = cluster_of(cluster_factory, quirks.KeepsItsJournalElsewhere)
-    result = cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+    result = cluster.check_replication("crash_points", KEYS, budget_real_s=0, **BRIEFLY)
     assert result.verdict == "not tested"
     assert any("an earlier point" in note for note in result.notes)
 
 
 @pytest.mark.usefixtures("small_run")
 @pytest.mark.cutheal_accept("outside-state")
-def test_a_failure_that_a_shared_mapping_may_have_caused_is_not_tested(cluster_factory, monkeypatch):
-    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
+def test_a_failure_that_a_shared_mapping_may_have_caused_is_not_tested(cluster_factory):
     cluster = cluster_of(cluster_factory, quirks.CountsInAMapping)
-    result = cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+    result = cluster.check_replication("crash_points", KEYS, budget_real_s=0, **BRIEFLY)
     assert result.verdict == "not tested"
     assert any("`count` of s" in note for note in result.notes)
 
@@ -155,13 +162,12 @@ def test_a_refused_load_is_a_gap_and_untried_points_are_a_fact(cluster_factory, 
             raise Refused("too busy")
         KEYS["eventual"]["write"](api, key, value)
 
-    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
     monkeypatch.setattr(load, "ENOUGH_FRACTION", 0.9)
     cluster = cluster_of(cluster_factory, quirks.LastWriterWins)
-    result = cluster.check_replication("crash_points", KEYS, write=write, **BRIEFLY)
+    result = cluster.check_replication("crash_points", KEYS, write=write, budget_real_s=0, **BRIEFLY)
     assert result.verdict == "not tested"
     assert any("snapshot" in note and "too busy" in note for note in result.notes)
-    assert any("fewer than half" in note for note in result.notes)
+    assert any("budget_real_s= has left out" in note for note in result.notes)
 
 
 @dataclass(frozen=True)
@@ -189,12 +195,11 @@ class AlwaysNeedsAnOperator(DistributedSystem):
 
 @pytest.mark.usefixtures("small_run")
 @pytest.mark.cutheal_accept("unstarted-fault")
-def test_a_store_whose_points_are_all_skipped_is_not_tested(cluster_factory, monkeypatch):
-    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
+def test_a_store_whose_points_are_all_skipped_is_not_tested(cluster_factory):
     cluster = cluster_factory(program=AlwaysNeedsAnOperator(), disk=True)
-    result = cluster.check_replication("crash_points", **BRIEFLY)
+    result = cluster.check_replication("crash_points", budget_real_s=0, **BRIEFLY)
     assert result.verdict == "not tested"
-    assert any("skipped 1, because it needs an operator; raise within_s=" in note for note in result.notes)
+    assert any("skipped 1, because it needs an operator" in note for note in result.notes)
 
 
 @pytest.mark.slow

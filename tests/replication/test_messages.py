@@ -6,7 +6,7 @@ import pytest
 
 from cutheal import LONG_SCENARIOS, SCENARIOS, ConditionNotMet, read_history
 from cutheal.fixtures.reporting import replication_table
-from cutheal.harness.cluster.replication import progress
+from cutheal.harness.cluster import progress
 from cutheal.harness.cluster.replication.fault_kinds import SCENARIOS_BY_KIND
 from tests.fixtures.conftest import inner, link_server
 from tests.replication.stores import quirks

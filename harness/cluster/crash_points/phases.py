@@ -21,11 +21,13 @@ class Phase(NamedTuple):
         since: The CLOCK_MONOTONIC time at which it begins.
         clause: What was going on, such as "while {node} was catching up", or None if nothing special was.
         nodes: The nodes that it singles out. `SUBJECT` in the clause stands for the first.
+        is_catching_up: Whether those nodes have just returned, and are recovering or catching up.
     """
 
     since: float
     clause: str | None = None
     nodes: tuple[str, ...] = ()
+    is_catching_up: bool = False
 
     def clause_for(self, node: str) -> str | None:
         """Return the clause for a sentence that is about a node."""
@@ -38,7 +40,7 @@ class Role(NamedTuple):
     """What distinguishes a node from the others in a phase. Nodes with one program have the same `group`."""
 
     group: str
-    is_singled_out: bool
+    is_catching_up: bool
     is_leader: bool
 
 
@@ -88,7 +90,8 @@ class Phases:
     def role(self, node: str, time: float) -> Role:
         """Return the role that a node has in the phase of an instant."""
         phase = self.at(time)
-        return Role(self._groups[node], node in phase.nodes, node in self._leaders[phase.since])
+        is_catching_up = phase.is_catching_up and node in phase.nodes
+        return Role(self._groups[node], is_catching_up, node in self._leaders[phase.since])
 
 
 def _latest(phases: Sequence[Phase], time: float) -> Phase | None:
@@ -105,7 +108,7 @@ def _phases_of_fault(fault: ActiveFault, since: float) -> Iterator[Phase]:
         return
     yield Phase(max(since, fault.requested_at), f"while {fault.description} was active", nodes)
     if fault.ended is not None:
-        yield Phase(fault.ended, f"after {fault.description} was healed", nodes)
+        yield Phase(fault.ended, f"after {fault.description} was healed", nodes, is_catching_up=True)
 
 
 def _phases_of_node(node: NodeState, since: float) -> Iterator[Phase]:
@@ -118,5 +121,5 @@ def _phases_of_node(node: NodeState, since: float) -> Iterator[Phase]:
                 clause = (
                     f"after {SUBJECT} was {'resumed' if previous is ProcessState.PAUSED else 'restarted'}"
                 )
-            yield Phase(time, clause, (node.name,))
+            yield Phase(time, clause, (node.name,), is_catching_up=not condition.is_fault)
         previous = condition

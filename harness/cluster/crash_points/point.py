@@ -1,6 +1,12 @@
 """One crash point, as a test and a report see it."""
 
+from collections.abc import Sequence
+
 from msgspec import Struct
+
+from cutheal.harness.machine.disks.power_states import PowerState
+
+_KEPT = {"nothing": "nothing", "names": "the names and sizes", "torn": "a torn part"}
 
 
 class CrashPoint(Struct, frozen=True):
@@ -17,6 +23,9 @@ class CrashPoint(Struct, frozen=True):
         positions: For each node, its steps before and after the instant, and what was going on.
         mapped_file: A file that a node was changing through a shared mapping, if there is one. The nodes may
             then have files that no real crash leaves, so a failure proves nothing.
+        state: What the disks have of the unsynced work after a power loss: "nothing", "names", "torn", or
+            the seed of a random part. It is None without a power loss.
+        losses: For each node, how its files differ from those that it saw, such as "`wal` is empty".
     """
 
     time: float
@@ -24,11 +33,13 @@ class CrashPoint(Struct, frozen=True):
     power_loss: bool
     positions: dict[str, str]
     mapped_file: str | None = None
+    state: PowerState | None = None
+    losses: dict[str, Sequence[str]] = {}
 
     def __str__(self) -> str:
         if len(self.positions) == 1:
             return describe_for(self, self.node)
-        return f"{_event(self)} of all nodes, with {self.node} {self.positions[self.node]}"
+        return f"{_event(self)} of all nodes, with {self.node} {_position(self, self.node)}"
 
     def __repr__(self) -> str:
         return f"<{self}>"
@@ -36,7 +47,18 @@ class CrashPoint(Struct, frozen=True):
 
 def describe_for(point: CrashPoint, node: str) -> str:
     """Describe a point in a sentence about a node, such as "a crash between writing `a` and syncing `a`"."""
-    return f"{_event(point)} {point.positions[node]}"
+    return f"{_event(point)} {_position(point, node)}"
+
+
+def describe_state(point: CrashPoint) -> str:
+    """Say what the disks have kept at a point with a power loss."""
+    kept = _KEPT[point.state] if isinstance(point.state, str) else "a random part"
+    return f'state "{point.state}": of the unsynced work, the disks have kept {kept}'
+
+
+def _position(point: CrashPoint, node: str) -> str:
+    losses = point.losses.get(node)
+    return f"{point.positions[node]} ({losses[0]})" if losses else point.positions[node]
 
 
 def _event(point: CrashPoint) -> str:

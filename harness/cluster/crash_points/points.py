@@ -1,9 +1,11 @@
 """`CrashPoints`, the object that `cluster.crash_points()` returns."""
 
+from collections.abc import Callable
 from typing import NoReturn, Self
 
 from cutheal.harness.cluster.crash_points.point import CrashPoint
 from cutheal.harness.cluster.crash_points.run import CrashPointRun
+from cutheal.harness.cluster.progress import Progress
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -18,9 +20,10 @@ class CrashPoints:
             cluster.wait_ready(within_s=30)
     """
 
-    def __init__(self, run: CrashPointRun) -> None:
+    def __init__(self, run: CrashPointRun, on_progress: Callable[[str], None]) -> None:
         self.run = run
         """This is for cutheal itself."""
+        self._progress = Progress("crash points", on_progress)
 
     def __enter__(self) -> Self:
         self.run.start_recording()
@@ -37,6 +40,8 @@ class CrashPoints:
 
     def __next__(self) -> CrashPoint:
         if point := self.run.next_point():
+            self._progress.step = f"the loop, at {self.run.turns.describe_progress()}"
+            self._progress.report_step()
             return point
         self.run.end_loop()
         self.run.wait_until_back()

@@ -2,14 +2,14 @@
 
 import math
 from bisect import bisect_left
-from collections import Counter, deque
+from collections import Counter
 from contextlib import suppress
 from enum import Enum, auto
-from numbers import Real
 from pathlib import Path
+from tempfile import mkdtemp
 
 from cutheal.clock import monotonic
-from cutheal.excerpt import pluralize
+from cutheal.excerpt import join_words, pluralize
 from cutheal.harness.cluster.crash_points.node_restarts import (
     in_parallel,
     kill_all,
@@ -20,6 +20,8 @@ from cutheal.harness.cluster.crash_points.phases import Phase, Phases
 from cutheal.harness.cluster.crash_points.point import CrashPoint
 from cutheal.harness.cluster.crash_points.recorded_steps import Instant, Period, RecordedSteps
 from cutheal.harness.cluster.crash_points.saved_point import SavedPoint
+from cutheal.harness.cluster.crash_points.selection import PointSelection, choose_instants
+from cutheal.harness.cluster.crash_points.turns import Turn, Turns
 from cutheal.harness.cluster.leaders.leader_finder import Sighting
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import UP
@@ -56,35 +58,31 @@ class CrashPointRun:
         Unsupported: The nodes' files cannot be restored.
     """
 
-    def __init__(
-        self, cluster: ClusterParts, *, power_loss: bool, budget_real_s: float, budget_argument: str
-    ) -> None:
-        _check_arguments(power_loss, budget_real_s)
+    def __init__(self, cluster: ClusterParts, selection: PointSelection, *, power_loss: bool) -> None:
+        if type(power_loss) is not bool:
+            raise TypeError(f"power_loss: expected True or False, got {power_loss!r}")
         require_own_disks(cluster, CALL)
         self._cluster = cluster
         self._power_loss = power_loss
-        self.budget_real_s = budget_real_s
-        """The loop begins no further point after this time. It may be changed until then."""
-        self._budget_argument = budget_argument
-        """The argument with which the user can raise that time."""
+        self._selection = selection
         self.stage = Stage.NEW
         self.current: CrashPoint | None = None
         """The point from which the nodes were last started, until the loop has ended."""
         self.restored_at = -math.inf
         """The CLOCK_MONOTONIC time at which the turn of `current` began."""
-        self.steps = self.kinds = 0
-        """How many steps the recording has, and how many kinds of points."""
+        self.steps = 0
+        """How many steps the recording has."""
+        self.turns = Turns((), (), None, power_loss=power_loss)
         self.tried = 0
-        """How many kinds have had their turn, without those that were skipped."""
+        """How many turns there have been, without those that were skipped."""
         self.skipped = Counter[str]()
         """How many points were skipped for each reason."""
         self._nodes: list[Node] = []
         self._disks: dict[Node, RecordingControl] = {}
         self._labels: list[Phase] = []
         self._sightings: list[Sighting] = []
-        self._began = self._ended = self._loop_began = math.inf
+        self._began = self._ended = math.inf
         self._recorded: RecordedSteps | None = None
-        self._pending: deque[Instant] = deque()
         self._programs_before_loop: dict[str, Program] = {}
         self._mapped_file: str | None = None
         self._is_current_skipped = False
@@ -115,15 +113,18 @@ class CrashPointRun:
             raise
         self._began = monotonic()
 
-    def label(self, clause: str | None, node: Node | str | None = None) -> None:
+    def label(
+        self, clause: str | None, node: Node | str | None = None, *, is_catching_up: bool = False
+    ) -> None:
         """Begin a phase of the recording, and say what is going on until the next call.
 
         Args:
             clause: Such as "while {node} was catching up". With None, the faults describe the phases again.
             node: The node that the phase singles out. Its name, or "it", replaces "{node}".
+            is_catching_up: Whether that node is recovering or catching up, which is a role of its own.
         """
         nodes = () if node is None else (self._cluster.deployment.node(node).name,)
-        self._labels.append(Phase(monotonic(), clause, nodes))
+        self._labels.append(Phase(monotonic(), clause, nodes, is_catching_up))
 
     def finish_recording(self) -> None:
         """End the recording, verify it, and choose the points. Raises Unsupported and FaultNotApplied."""
@@ -140,14 +141,12 @@ class CrashPointRun:
         self._require_same_nodes()
         gaps = [gap for gaps in in_parallel(self._finish_disk, self._nodes) for gap in gaps]
         self._note_leaders()
-        self._recorded = self._read_steps(period, gaps)
-        self._pending = deque(self._recorded.one_of_each_kind())
-        self.steps, self.kinds = self._recorded.count, len(self._pending)
-        if not self.kinds:
-            raise FaultNotApplied.because(
-                f"{CALL} has recorded no point, because no node has changed a file in its data_dir "
-                "during the block; keep the data there, and wait inside the block until it is written"
-            )
+        recorded = self._recorded = self._read_steps(period, gaps)
+        self.steps = recorded.count
+        if not any(recorded.intervals()):
+            raise FaultNotApplied.because(_why_no_point(recorded))
+        default, further = choose_instants(recorded, self._selection)
+        self.turns = Turns(default, further, self._selection.budget_real_s, power_loss=self._power_loss)
 
     def _require_same_nodes(self) -> None:
         if self._cluster.nodes != self._nodes:
@@ -196,22 +195,21 @@ class CrashPointRun:
             raise RuntimeError(f"the crash points of this recording {problem}")
         self._require_same_nodes()
         self._cluster.faults.untested.pop(self, None)
-        kill_all(self._cluster, reports_crashes=not self._is_current_skipped)
+        # If the test has caught one exit at a point, it means to go on. The same files often stop others too.
+        has_caught_exit = self.current and any(node.lifecycle.crashes.is_reported for node in self._nodes)
+        kill_all(self._cluster, reports_crashes=not (self._is_current_skipped or has_caught_exit))
         if self.stage is Stage.RECORDED:
             self._begin_loop()
-        elif not self._pending or monotonic() - self._loop_began > self.budget_real_s:
-            return None
-        return self._restore(self._pending.popleft())
+        while turn := self.turns.take():
+            self.current, self.restored_at, self._is_current_skipped = None, monotonic(), False
+            if point := self._restore(turn):
+                self._start_from(point)
+                return point
+        return None
 
     def try_end_first(self) -> None:
         """Before the loop, make the end of the recording its first point, whatever its kind."""
-        end = next((instant for instant in self._pending if instant.time == self._ended), None)
-        if end:
-            self._pending.remove(end)
-        else:  # Another instant of its kind has been chosen.
-            end = Instant(self._ended, self._nodes[0].name)
-            self.kinds += 1
-        self._pending.appendleft(end)
+        self.turns.put_first(Instant(self._ended, self._nodes[0].name))
 
     def skip(self, reason: str) -> None:
         """Count the current point as skipped instead of tried, and excuse the exits of nodes in its turn.
@@ -249,35 +247,47 @@ class CrashPointRun:
             raise
 
     def _begin_loop(self) -> None:
-        self._loop_began = monotonic()
+        assert self._recorded is not None, "the recording is finished"
+        if mappings := self._recorded.unsynced_mappings():
+            self._cluster.observations.add(Case.OUTSIDE_STATE, f"{CALL} has {_no_point_for(mappings)}")
+        if not self.turns.total:
+            reason = f"no step of the recording belongs to part={self._selection.part}"
+            self._cluster.observations.add(Case.NOT_APPLICABLE, reason)
         self._programs_before_loop = {node.name: node.program for node in self._nodes}
         in_parallel(lambda node: self._disks[node].keep_files(), self._nodes)
         self.stage = Stage.LOOPING
 
-    def _restore(self, instant: Instant) -> CrashPoint:
+    def _restore(self, turn: Turn) -> CrashPoint | None:
+        """Give the nodes the files of a turn. Return its point, or None if an earlier turn had the same."""
         assert self._recorded is not None, "the recording is finished"
-        time = instant.time
+        (time, subject), state = turn
+        remains = in_parallel(lambda node: self._disks[node].restore(time, state), self._nodes)
+        if not self.turns.is_new(turn, remains):
+            return None
         positions = {node.name: self._recorded.position(node.name, time) for node in self._nodes}
-        point = CrashPoint(time, instant.node, self._power_loss, positions, self._recorded.mapped_file(time))
-        self.current, self.restored_at, self._is_current_skipped = None, monotonic(), False
-        in_parallel(lambda node: self._disks[node].restore(time, power_loss=self._power_loss), self._nodes)
+        losses = {node.name: of_node.losses for node, of_node in zip(self._nodes, remains, strict=True)}
+        mapped_file = self._recorded.mapped_file(time)
+        return CrashPoint(time, subject, self._power_loss, positions, mapped_file, state, losses)
+
+    def _start_from(self, point: CrashPoint) -> None:
         self.current = point
         self.tried += 1
         self._mapped_file = self._mapped_file or point.mapped_file
         record_instant_fault(f"restart from {point}", self._cluster.faults.record)
-        start_all(self._cluster, {node.name: _program_at(node, time) for node in self._nodes})
-        return point
+        start_all(self._cluster, {node.name: _program_at(node, point.time) for node in self._nodes})
 
     # ---- reports and cleanup ----
 
     def summary(self) -> str:
-        """Say how many kinds of points there were, and how many were tried."""
-        points = "points with power loss" if self._power_loss else "points"
-        steps = f"{self.steps:,} {'step' if self.steps == 1 else 'steps'}"
-        clauses = [f"tried {self.tried} of {pluralize(self.kinds, 'kind')} of {points}, from {steps}"]
+        """Say how many points there were, and how many were tried."""
+        turns = self.turns
+        points = f"{turns.reached} of {pluralize(turns.total, 'point')}"
+        if self._power_loss:
+            points += f" with power loss, in {pluralize(self.tried + self.skipped.total(), 'state')}"
+        clauses = [f"tried {points}, from {self.steps:,} {'step' if self.steps == 1 else 'steps'}"]
         clauses += [f"skipped {count}, because {reason}" for reason, count in self.skipped.items()]
-        if self._pending and self.stage is Stage.OVER:
-            clauses.append(f"raise {self._budget_argument}= for the others")
+        if turns.missed_defaults and self.stage is Stage.OVER:
+            clauses.append(f"budget_real_s= has left out {turns.missed_defaults} of the default set")
         if self._mapped_file:
             clauses.append(
                 f"the changes of {self._mapped_file} through a shared mapping were not seen in order"
@@ -306,21 +316,24 @@ class CrashPointRun:
         assert self._recorded is not None, "the recording is finished"
         return self._recorded.steps_around(point.node, point.time)
 
-    def save_current(self, directory: Path) -> None:
-        """Create a directory with the files that each node had at the current point. Raises OSError."""
+    def save_current(self, archive: Path) -> None:
+        """Write an archive with the files that each node had at the current point. Raises OSError."""
         point = self.current
         assert point is not None, "a loop is in progress"
 
-        def export(node: Node) -> None:
-            self._disks[node].export(point.time, directory / node.name, power_loss=point.power_loss)
+        directory = Path(mkdtemp(dir=self._disks[self._nodes[0]].directory))  # It goes with the recording.
 
-        directory.mkdir()
+        def export(node: Node) -> None:
+            self._disks[node].export(point.time, point.state, directory / node.name)
+
         try:
             in_parallel(export, self._nodes)
         except ValueError as error:
             raise OSError(str(error)) from None
         addresses = {node.name: str(node.address) for node in self._nodes}
-        SavedPoint(masked(str(point)), addresses, self._cluster.deployment.placement).write(directory)
+        SavedPoint(masked(str(point)), addresses, self._cluster.deployment.placement).write(
+            directory, archive
+        )
 
     def discard(self) -> None:
         """End the recording if it is in progress, and delete it."""
@@ -336,10 +349,17 @@ def _program_at(node: Node, time: float) -> Program:
     return programs[bisect_left(node.state.upgrade_times, time)]
 
 
-def _check_arguments(power_loss: object, budget_real_s: object) -> None:
-    if not isinstance(power_loss, bool):
-        raise TypeError(f"power_loss: expected True or False, got {power_loss!r}")
-    if not isinstance(budget_real_s, Real):
-        raise TypeError(f"budget_real_s: expected a number of seconds, got {budget_real_s!r}")
-    if not float(budget_real_s) >= 0:
-        raise ValueError(f"budget_real_s: expected at least 0, got {budget_real_s}")
+def _why_no_point(recorded: RecordedSteps) -> str:
+    if mappings := recorded.unsynced_mappings():
+        return f"{CALL} has recorded {_no_point_for(mappings)}"
+    return (
+        f"{CALL} has recorded no point, because no node has changed a file in its data_dir during the "
+        "block; keep the data there, and wait inside the block until it is written"
+    )
+
+
+def _no_point_for(mappings: list[str]) -> str:
+    return (
+        f"no point for the changes to {join_words(mappings)}, which went through a shared mapping; the disk "
+        "sees those only at msync or munmap, so let the node flush or close the file inside the block"
+    )

@@ -52,6 +52,7 @@ class NodeCrashes:
         self._expectations: list[list[Exit]] = []
         self._postponements: list[None] = []
         """One entry for each open `postponed` block. Unlike a counter, a list needs no lock."""
+        self._last_reported: Exit | None = None
         self._accounted_for: Process | None = None
         """The last process whose exit has been examined."""
         self._expected_stop: tuple[Process, ProcessState] | None = None
@@ -156,15 +157,21 @@ class NodeCrashes:
             if end is not None and end in self._unreported:
                 self._unreported.remove(end)
 
+    @property
+    def is_reported(self) -> bool:
+        """Whether the current process has crashed, and that has been reported."""
+        return self._last_reported is not None and self._last_reported is self._node.process.exit
+
     def take(self) -> Exit | None:
         """Return the oldest crash that has not been reported. The caller has to report it."""
         self.notice()
         if self._postponements:
             return None
         try:
-            return self._unreported.popleft()
+            self._last_reported = end = self._unreported.popleft()
         except IndexError:
             return None
+        return end
 
     def take_latest(self) -> Exit | None:
         """Like `take`, but only for the crash of the current process."""
@@ -172,6 +179,7 @@ class NodeCrashes:
             self._notice()
             end = self._node.process.exit
             if end is not None and self._unreported and self._unreported[-1] is end:
+                self._last_reported = end
                 return self._unreported.pop()
             return None
 

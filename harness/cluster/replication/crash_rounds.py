@@ -11,15 +11,11 @@ from cutheal.harness.cluster.replication.crash_trial import try_all_points
 from cutheal.harness.cluster.replication.failover_rounds import restart_after_repair
 from cutheal.harness.cluster.replication.moments import Event
 from cutheal.harness.cluster.replication.stage import REPLICATION_ATTEMPT, Stage
-from cutheal.harness.cluster.replication.store import WITHIN_NODE_S
 from cutheal.harness.cluster.replication.stories import MANY_CHANGES
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
-
-BUDGET_REAL_S = 120.0
-"""No further point is tried after this time. It grows in proportion to a `within_s` beyond the default."""
 
 FEW_KEYS = 5
 
@@ -31,7 +27,7 @@ LOAD_KEYS_PER_CLIENT = 23
 
 
 def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = False) -> None:
-    """Record a run, and restart all nodes from each kind of its instants.
+    """Record a run, and restart all nodes from its instants.
 
     1. Write and delete a few keys.
     2. Cut `c` off during a few changes, and let it catch up.
@@ -44,10 +40,8 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
     also finds a change that is acknowledged before it is synced.
     """
     store = stage.store
-    budget_real_s = BUDGET_REAL_S * max(1.0, store.within_real_s / WITHIN_NODE_S)
-    points = store.parts.crash_points(
-        power_loss=power_loss, budget_real_s=budget_real_s, budget_argument="within_s"
-    )
+    budget_real_s, part = stage.points.budget_real_s, stage.points.part
+    points = store.parts.crash_points(power_loss=power_loss, budget_real_s=budget_real_s, part=part)
     is_recorded = False
     try:
         with points:
@@ -60,12 +54,10 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
             _restart(stage, points.run, c)
             _last_burst(stage, points.run, a, load_keys)
             is_recorded = True
-    except FaultNotApplied:
+    except FaultNotApplied as error:
         if not is_recorded:  # It is about a cut, and not about an empty recording.
             raise
-        store.verdict.observe(
-            Case.OUTSIDE_STATE, "no node has changed a file in node.data_dir; keep the data there"
-        )
+        store.verdict.observe(Case.OUTSIDE_STATE, str(error))
         return
     # A write that is acknowledged too early is lost at the most common kind of point, which would come last.
     points.run.try_end_first()
@@ -86,7 +78,7 @@ def _small_catch_up(stage: Stage, run: CrashPointRun, a: Node, b: Node, c: Node)
         run.label("while {node} was cut off", c)
         stage.play(batch, a, b)
         stage.wait(REPLICATION_ATTEMPT)
-        run.label("while {node} was catching up on a few changes", c)
+        run.label("while {node} was catching up on a few changes", c, is_catching_up=True)
     stage.settle()
 
 
@@ -99,12 +91,12 @@ def _large_catch_up(stage: Stage, run: CrashPointRun, a: Node, c: Node, keys: lo
         writer = stage.await_write([stage.accepting(a)]) or a  # It may have to notice the cut first.
         sent = load.send_small_changes(store, writer, keys, load.BACKLOG_CHANGES)
         load.note_if_too_small(store, sent, "the large catch-up may have been too small for a snapshot")
-        run.label("while {node} was catching up on a backlog", c)
+        run.label("while {node} was catching up on a backlog", c, is_catching_up=True)
     stage.settle()
 
 
 def _restart(stage: Stage, run: CrashPointRun, node: Node) -> None:
-    run.label("while {node} was restarting", node)
+    run.label("while {node} was restarting", node, is_catching_up=True)
     stage.restart(node)
     stage.store.moment = Event.RESTARTED.of(node)
     stage.settle()

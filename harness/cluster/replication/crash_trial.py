@@ -17,6 +17,7 @@ from cutheal.harness.checkers.history import Call, Json
 from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.model_registry import EVENTUAL
 from cutheal.harness.cluster.checks.recording import Recording
+from cutheal.harness.cluster.crash_points.node_restarts import kill_all, start_all
 from cutheal.harness.cluster.crash_points.point import CrashPoint
 from cutheal.harness.cluster.crash_points.run import CrashPointRun
 from cutheal.harness.cluster.replication.agreement import await_all_keys, await_changes
@@ -40,7 +41,7 @@ _SHARED_MAPPING = "a failure may be due to a shared mapping, whose changes the d
 
 
 def try_all_points(store: CheckedStore, run: CrashPointRun) -> None:
-    """Check the store at each point that fits into the budget, and then put its latest files back.
+    """Check the store at each point, and then put its latest files back.
 
     Raises:
         CannotGoOn: The nodes have kept what happened after a point, so the history no longer describes them.
@@ -48,7 +49,7 @@ def try_all_points(store: CheckedStore, run: CrashPointRun) -> None:
     step, evidence = store.progress.step, None
     trial_keys: list[str] = []  # Only the points have written these.
     while not evidence and (point := run.next_point()):
-        store.progress.step = f"{step}, at crash point {run.tried + run.skipped.total()} of {run.kinds}"
+        store.progress.step = f"{step}, at {run.turns.describe_progress()}"
         store.progress.report_step()
         evidence = _try_point(store, run, point, trial_keys)
     store.progress.step = step
@@ -66,8 +67,6 @@ def try_all_points(store: CheckedStore, run: CrashPointRun) -> None:
         raise CannotGoOn
     if not run.tried and _SHARED_MAPPING not in run.skipped:  # That has its own gap.
         store.verdict.observe(Case.UNSTARTED_FAULT, "no crash point could be tried", run.summary())
-    elif 2 * run.tried < run.kinds:
-        store.verdict.observe(Case.DETAIL, "fewer than half of the kinds of crash points were tried")
 
 
 def _try_point(
@@ -77,13 +76,14 @@ def _try_point(
 
     Return the evidence instead if the failure shows that the store keeps its state elsewhere.
     """
-    declared = store.choice.declared
-    if declared and declared.crash_problem and (reason := declared.crash_problem(store.nodes)):
+    if reason := _why_operator_is_needed(store):
         run.skip(reason)
         return None
     with _rewound(store, point) as trial:
         try:
             _check(trial)
+            if point.power_loss:
+                _check_after_restart(trial)
         except (AssertionError, NodeDied) as error:
             evidence = _value_from_the_future(store, trial, point)
             if not (evidence or point.mapped_file):
@@ -105,6 +105,11 @@ def _try_point(
         agreed = trial.keys.agreed_values
         trial_keys += [key for key in agreed if agreed[key] is not None and key not in store.keys.stories]
     return None
+
+
+def _why_operator_is_needed(store: CheckedStore) -> str | None:
+    declared = store.choice.declared
+    return declared.crash_problem(store.nodes) if declared and declared.crash_problem else None
 
 
 def _leftover(store: CheckedStore, key: str) -> str | None:
@@ -137,6 +142,22 @@ def _check(trial: CheckedStore) -> None:
     trial.moment = trial.moment._replace(has_further_writes=True)
     make_changes(trial, list(map(Change, cycle(accepting), reversed(keys), values)), accepting)
     await_changes(trial)
+    trial.parts.waits.check_alive_now()
+
+
+def _check_after_restart(trial: CheckedStore) -> None:
+    """Require that the further changes survive a kill. They do not if they were appended to a torn tail."""
+    kill_all(trial.parts)
+    start_all(trial.parts, {node.name: node.program for node in trial.parts.nodes})
+    if _why_operator_is_needed(trial):
+        kill_all(trial.parts, reports_crashes=False)
+        return
+    for client in trial.replicas.clients.values():
+        client.close()
+    trial.moment = trial.moment._replace(has_further_restart=True)
+    await_return(trial, trial.nodes)
+    await_writers(trial)
+    await_all_keys(trial)
     trial.parts.waits.check_alive_now()
 
 
@@ -178,4 +199,4 @@ def _value_from_the_future(store: CheckedStore, trial: CheckedStore, point: Cras
 
 def _describe(point: CrashPoint) -> str:
     """Complete the phrase "after a crash ..."."""
-    return f"of all nodes, with {point.node} {point.positions[point.node]}"
+    return str(point).removeprefix("a power loss ").removeprefix("a crash ")

@@ -78,14 +78,17 @@ class Moment(NamedTuple):
         subjects: The names and numbers that the event's text needs.
         duration: How long the fault was measured to last, as in "3 s", if the scenario has timed it.
         has_further_writes: Whether the check has since begun to change keys without a fault.
+        has_further_restart: Whether it has then killed and started all nodes.
     """
 
     event: Event = Event.NOTHING
     subjects: tuple[str | int, ...] = ()
     duration: str | None = None
     has_further_writes: bool = False
+    has_further_restart: bool = False
 
     def __str__(self) -> str:
         prefix = "during further writes, " if self.has_further_writes else ""
+        prefix = "after further writes and a second restart, " if self.has_further_restart else prefix
         suffix = f" for {self.duration}" if self.duration else ""
         return prefix + self.event.value.format(*self.subjects) + suffix

@@ -13,16 +13,17 @@ from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.checks.replicas import Replicas, why_not_whole
 from cutheal.harness.cluster.checks.store_choice import Connect, StoreArguments, StoreChoice, choose_store
 from cutheal.harness.cluster.crash_points.node_restarts import require_own_disks
+from cutheal.harness.cluster.crash_points.selection import WHOLE, PointSelection
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.progress import Progress
 from cutheal.harness.cluster.replication.check import run_check
 from cutheal.harness.cluster.replication.contents import Contents
 from cutheal.harness.cluster.replication.failure import explain_broken_node
 from cutheal.harness.cluster.replication.keys import Keys
 from cutheal.harness.cluster.replication.large_values import LargeValueClient
 from cutheal.harness.cluster.replication.preflight import set_up
-from cutheal.harness.cluster.replication.progress import Progress
 from cutheal.harness.cluster.replication.results import ReplicationResult, ResultBuilder
 from cutheal.harness.cluster.replication.scenarios import BY_NAME
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
@@ -64,6 +65,8 @@ class ReplicationPlan:
     no_answer: Sequence[type[Exception]] = ()
     stories: Selection | None = None
     refills: bool | None = None
+    budget_real_s: float | None = None
+    part: tuple[int, int] = WHOLE
     backlog_keys: int = BACKLOG_KEYS
 
 
@@ -74,10 +77,11 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
         raise ValueError(f"{CALL}: unknown scenario {plan.scenario!r}; expected one of {', '.join(BY_NAME)}")
     if not isinstance(plan.refills, bool | None):
         raise ValueError(f"refills: expected True or False, got {plan.refills!r}")  # noqa: TRY004 - as for durable=
+    points = PointSelection(plan.budget_real_s, plan.part)
     verdict = ResultBuilder(plan.scenario)
     choice = _choose_store(parts, plan)
     with outside_hosts(), _open(parts, plan, choice, verdict) as store:
-        stage = Stage(store, plan.backlog_keys)
+        stage = Stage(store, points, plan.backlog_keys)
         if reason := _why_not_applicable(stage, plan.scenario):
             verdict.observe(Case.NOT_APPLICABLE, reason)
         else:
@@ -230,6 +234,8 @@ def _describe_arguments(plan: ReplicationPlan) -> list[str]:
         "nodes": [node.name if isinstance(node, Node) else node for node in listed] or None,
         "for_s": plan.for_s,
         "within_s": plan.within_s,
+        "budget_real_s": plan.budget_real_s,
+        "part": None if plan.part == WHOLE else plan.part,
     }
     return [f"{name}={value!r}".replace("'", '"') for name, value in values.items() if value is not None]
 

@@ -13,10 +13,10 @@ from cutheal.harness.cluster.checks.replicas import Replicas, poll_until
 from cutheal.harness.cluster.checks.store_choice import REPLICATION_CALL, StoreChoice
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.progress import Progress
 from cutheal.harness.cluster.replication.contents import Contents
 from cutheal.harness.cluster.replication.keys import Keys
 from cutheal.harness.cluster.replication.moments import Moment
-from cutheal.harness.cluster.replication.progress import Progress
 from cutheal.harness.cluster.replication.results import ResultBuilder
 from cutheal.harness.programs.part import Part
 

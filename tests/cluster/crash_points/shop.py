@@ -5,6 +5,7 @@ import mmap
 import os
 import sqlite3
 import time
+from functools import cache
 from pathlib import Path
 
 from cutheal import ExternalProgram, Wsgi
@@ -28,12 +29,21 @@ def renamed(path, text):
     path.with_suffix(".new").replace(path)
 
 
+def directory_synced(path, text):
+    renamed(path, text)
+    sync_directory(path.parent)
+
+
 def synced(path, text):
     with path.with_suffix(".new").open("w") as file:
         print(text, file=file, flush=True)
         os.fsync(file)
     path.with_suffix(".new").replace(path)
-    directory = os.open(path.parent, os.O_RDONLY)
+    sync_directory(path.parent)
+
+
+def sync_directory(path):
+    directory = os.open(path, os.O_RDONLY)
     os.fsync(directory)
     os.close(directory)
 
@@ -41,6 +51,28 @@ def synced(path, text):
 def mapped(path, text):
     with path.open("r+b") as file, mmap.mmap(file.fileno(), MAPPED_BYTES) as memory:
         memory[:] = text.encode().ljust(MAPPED_BYTES)
+
+
+@cache
+def lasting_mapping(path):
+    with path.open("r+b") as file:
+        return mmap.mmap(file.fileno(), MAPPED_BYTES)
+
+
+def never_flushed(path, text):
+    lasting_mapping(path)[:] = text.encode().ljust(MAPPED_BYTES)
+
+
+def never_flushed_but_logged(path, text):
+    never_flushed(path, text)
+    path.with_name("log").write_text("saved")
+
+
+def flushed_in_halves(path, text):
+    """The file is empty between the two flushes."""
+    for content in ("", text):
+        never_flushed(path, content)
+        lasting_mapping(path).flush()
 
 
 def in_memory(path, text):

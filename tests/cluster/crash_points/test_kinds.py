@@ -1,11 +1,15 @@
 """Which instants of a recording are tried, in which order, and how they are described."""
 
+from itertools import permutations
 from types import SimpleNamespace
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from cutheal.harness.cluster.crash_points.phases import Phase, Phases
 from cutheal.harness.cluster.crash_points.recorded_steps import Instant, RecordedSteps
+from cutheal.harness.cluster.crash_points.selection import POINTS_MIN, PointSelection, choose_instants
 from cutheal.harness.cluster.leaders.leader_finder import Sighting
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
@@ -25,8 +29,14 @@ def recorded(steps, *, power_loss=False, gaps=(), labels=(), faults=(), sighting
     return RecordedSteps(steps, (0.0, END), gaps, phases, power_loss=power_loss)
 
 
+def default_and_further(steps, part=(0, 1), **options):
+    chosen = choose_instants(recorded(steps, **options), PointSelection(part=part), points_min=0)
+    return tuple([instant.time for instant in instants] for instants in chosen)
+
+
 def times(steps, **options):
-    return [instant.time for instant in recorded(steps, **options).one_of_each_kind()]
+    default, further = default_and_further(steps, **options)
+    return sorted(default + further)
 
 
 @pytest.mark.parametrize(
@@ -41,27 +51,67 @@ def times(steps, **options):
     ],
 )
 def test_paths_that_differ_only_in_numbers_are_tried_once(paths):
-    assert times({"s1": writes(*paths)}) == [1, END, 3]
+    assert times({"s1": writes(*paths)}) == [1, 3, END]
 
 
 @pytest.mark.parametrize("word", ["db", "ca"])
 def test_a_short_name_is_not_taken_for_a_number(word):
     steps = {"s1": writes("1", "1", "1", word, word, "dbs", "feed", "1")}
-    assert sorted(times(steps)) == [1, 3, 4, 5, 6, 7, 8, END]
+    assert times(steps) == [1, 3, 4, 5, 6, 7, 8, END]
 
 
 def test_the_bytes_of_a_hash_in_one_directory_leave_the_words_in_another_alone():
     steps = {"s1": writes("git/ae", "git/4f", "git/db", "git/0c", "db", "ca", "db", "ca", "ca")}
-    assert sorted(times(steps)) == [1, 3, 5, 7, 8, 9, END]
+    assert times(steps) == [1, 3, 5, 7, 8, 9, END]
 
 
 def test_rare_kinds_come_first():
-    assert times({"s1": writes(*"aaaaab", *"aaaaa")}) == [1, 6, 7, END, 8]
+    assert default_and_further({"s1": writes(*"aaaaab", *"aaaaa")}) == ([6, 7, END], [1, 8])
 
 
-def test_a_rare_pair_waits_if_both_of_its_steps_have_had_a_point():
-    """The pairs at 5 and 6 are "xz" and "zy"."""
-    assert times({"s1": writes(*"xyzxzyvvv")}) == [1, 2, 3, 4, 7, END, 5, 6, 9]
+PATHS = st.lists(st.sampled_from("uvwxyz"), min_size=1, max_size=60)
+
+
+def neighbors(paths, instants):
+    """Return the steps that an instant follows, and those that one precedes."""
+    indexes = [len(paths) if time == END else int(time) - 1 for time in instants]
+    return {paths[i - 1] for i in indexes if i}, {paths[i] for i in indexes if i < len(paths)}
+
+
+@given(PATHS)
+def test_the_default_set_has_a_point_before_and_after_each_step_and_few_others(paths):
+    default, _ = default_and_further({"s1": writes(*paths)})
+    assert neighbors(paths, default) == (set(paths), set(paths))
+    assert len(default) <= 2 * len(set(paths))
+
+
+@given(st.lists(st.permutations("uvwxyz"), min_size=3, max_size=3))
+def test_parts_cover_each_step_although_each_has_its_own_recording(recordings):
+    followed, preceded = set(), set()
+    for index, paths in enumerate(recordings):
+        default, _ = default_and_further({"s1": writes(*paths)}, part=(index, 3))
+        after, before = neighbors(paths, default)
+        followed, preceded = followed | after, preceded | before
+        assert len(default) <= len(paths)
+    assert followed == preceded == set("uvwxyz")
+
+
+def test_a_small_default_set_is_filled_up_with_further_pairs():
+    steps = recorded({"s1": writes(*(path for pair in permutations("uvwxyzq", 2) for path in pair))})
+    default, further = choose_instants(steps, PointSelection())
+    assert (len(default), bool(further)) == (POINTS_MIN, True)
+
+
+@pytest.mark.parametrize("part", [(4, 4), (-1, 4), (0, 0), "1/4", 1, (0.0, 2)])
+def test_a_part_that_does_not_exist_is_refused(part):
+    with pytest.raises(ValueError, match="part"):
+        PointSelection(part=part)
+
+
+def test_a_power_loss_gets_a_point_after_the_rare_write_that_it_can_cut():
+    steps = writes(*"aaaaaaaaab")
+    steps[1] = steps[1]._replace(crossed_unit=4096)
+    assert 3 in default_and_further({"s1": steps}, power_loss=True)[0]
 
 
 def test_a_sync_is_a_point_only_with_power_loss():
@@ -69,18 +119,27 @@ def test_a_sync_is_a_point_only_with_power_loss():
     assert (times(steps), times(steps, power_loss=True)) == ([1, END], [1, 2, END])
 
 
+def default_size(steps, **options):
+    return len(default_and_further(steps, **options)[0])
+
+
 def test_nodes_are_told_apart_only_by_their_roles():
     steps = {"s1": writes(*"aaa"), "s2": writes(*"aaa", since=11), "s3": writes(*"aaa", since=21)}
     assert len(times(steps)) == 3
-    assert {1, 21} < set(times(steps, sightings=[Sighting(0.0, "s1", ())]))
-    assert {11, 21} < set(times(steps, labels=[Phase(0.0, "while {node} was catching up", ("s2",))]))
+    assert default_size(steps) == default_size(steps, labels=[Phase(0.0, "busy", ("s1",))]) == 2
+    assert default_size(steps, sightings=[Sighting(0.0, "s1", ())]) == 3
+    assert default_size(steps, labels=[Phase(0.0, "back", ("s1",), is_catching_up=True)]) == 3
 
 
 def test_a_fault_begins_two_phases_whose_repeated_steps_come_last():
     fault = ActiveFault("isolate s1", facts=FaultFacts(FaultKind.ISOLATION, nodes=("s1",)))
     fault.requested_at, fault.active_since, fault.ended = 3.5, 3.6, 4.5
     steps = recorded({"s1": writes(*"aaaaaaab", *"bbbbb")}, faults=[fault])
-    assert [instant.time for instant in steps.one_of_each_kind()] == [1, 4, 8, END, 11, 3, 6]
+    default, further = choose_instants(steps, PointSelection(), points_min=0)
+    assert [[instant.time for instant in chosen] for chosen in (default, further)] == [
+        [4, 8, END, 6],
+        [1, 11, 3],
+    ]
     assert [fault.description in steps.position("s1", time) for time in (3, 4, 5)] == [False, True, True]
 
 
@@ -99,7 +158,7 @@ def test_no_point_lies_where_the_files_of_any_node_are_unknown():
 
 
 def test_the_end_is_tried_once_for_all_nodes():
-    instants = recorded({"s1": writes("a"), "s2": writes("b", since=2)}).one_of_each_kind()
+    instants, _ = choose_instants(recorded({"s1": writes("a"), "s2": writes("b", since=2)}), PointSelection())
     assert sorted(instants) == [Instant(1, "s1"), Instant(2, "s2"), Instant(END, "s1")]
 
 
@@ -119,3 +178,12 @@ def test_a_mapping_is_a_doubt_from_the_creation_of_its_file_until_its_last_write
     ]
     steps = recorded({"s1": mapped + rebuilt})
     assert [time for time in (1, 2, 3, 4, 5) if steps.mapped_file(time)] == [3, 4]
+
+
+def test_the_point_inside_an_msync_is_no_doubt():
+    page, sync = (Action.WRITE_MAPPED, ("log",)), (Action.SYNC, ("log",))
+    steps = [Step(float(time), *step) for time, step in enumerate([page, page, sync, page, sync], 1)]
+    default, _ = default_and_further({"s1": steps})
+    certain = [time for time in default if not recorded({"s1": steps}).mapped_file(time)]
+    assert any(2 < time < 2.001 or 4 < time < 4.001 for time in certain)
+    assert not any(time < 2 or 3 < time < 4 for time in certain)

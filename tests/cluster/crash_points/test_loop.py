@@ -1,6 +1,7 @@
 """`cluster.crash_points()` on real nodes: what its loop restores, and what it refuses."""
 
 import os
+import signal
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -62,6 +63,45 @@ def test_only_a_power_loss_loses_what_was_not_synced(cluster_factory, save, powe
     assert any(lost_orders(cluster["s1"], times, point) for point in turns(cluster, points)) is loses_orders
 
 
+def test_a_power_loss_finds_a_file_that_is_renamed_without_a_sync(cluster_factory):
+    cluster = start_shop(cluster_factory, "directory_synced")
+    with cluster.crash_points(power_loss=True) as points:
+        place_orders(cluster["s1"])
+    with pytest.raises(NodeDied, match="JSONDecodeError"):
+        list(turns(cluster, points))
+    assert set((cluster["s1"].data_dir / FILE).read_bytes()) == {0}
+    assert f"`{FILE}` has its size, but not its data" in str(points.run.current)
+
+
+@pytest.mark.parametrize("budget_real_s", [None, 600])
+def test_each_state_of_an_instant_has_other_files(cluster_factory, budget_real_s):
+    cluster = start_shop(cluster_factory, "synced")
+    with cluster.crash_points(power_loss=True, budget_real_s=budget_real_s) as points:
+        place_orders(cluster["s1"], prefix="x" * 3000)
+    files, states = [], set()
+    for point in turns(cluster, points):
+        contents = {(path.name, path.read_bytes()) for path in cluster["s1"].data_dir.iterdir()}
+        files.append((point.time, frozenset(contents)))
+        states.add(point.state if isinstance(point.state, str) else "seeded")
+    assert len(set(files)) == len(files)
+    assert states == {"nothing", "names", "torn"} | ({"seeded"} if budget_real_s else set())
+
+
+def test_the_parts_together_find_what_the_whole_set_finds(cluster_factory):
+    failures = 0
+    for index in range(3):
+        cluster = start_shop(cluster_factory, "in_place")
+        with cluster.crash_points(part=(index, 3)) as points:
+            place_orders(cluster["s1"])
+        try:
+            list(turns(cluster, points))
+        except NodeDied:
+            failures += 1
+        if not points.run.tried:
+            assert len(take_observed(cluster, Case.NOT_APPLICABLE)) == 1
+    assert 0 < failures < 3
+
+
 @pytest.mark.parametrize(
     ("pragmas", "power_loss", "loses_orders"),
     [(["synchronous=full"], True, True), (["journal_mode=wal", "synchronous=off"], False, False)],
@@ -87,6 +127,19 @@ def test_a_file_that_is_rewritten_in_place_breaks_the_start(cluster_factory):
         list(turns(cluster, points))
     assert "restart=" not in str(caught.value)
     assert (cluster["s1"].data_dir / FILE).read_bytes() == b""
+
+
+def test_the_loop_goes_on_after_a_failure_that_the_test_has_caught(cluster_factory):
+    cluster = start_shop(cluster_factory, "in_place")
+    with cluster.crash_points(budget_real_s=600) as points:
+        place_orders(cluster["s1"])
+    failures = []
+    for point in points:
+        try:
+            cluster.wait_ready(within_s=30)
+        except (AssertionError, NodeDied) as error:
+            failures.append(f"{point}: {error}")
+    assert (len(failures), points.run.tried) == (1, 4)
 
 
 def test_a_truncation_is_tried_although_most_such_calls_change_nothing(cluster_factory):
@@ -198,7 +251,7 @@ def test_the_budget_ends_the_loop_and_the_summary_counts_the_kinds(cluster_facto
     assert len(list(turns(cluster, points))) == 1
     cluster.parts.review(since=0, has_passed=True)
     (summary,) = take_observed(cluster, Case.DETAIL)
-    assert all(part in summary for part in ("1 of 5 kinds", "60 steps", "budget_real_s"))
+    assert all(part in summary for part in ("1 of 5 points", "60 steps", "budget_real_s"))
 
 
 def test_a_skipped_point_is_counted_and_excuses_its_crash(cluster_factory):
@@ -211,7 +264,24 @@ def test_a_skipped_point_is_counted_and_excuses_its_crash(cluster_factory):
         if not (cluster["s1"].data_dir / FILE).read_bytes():
             cluster["s1"].process.wait(WITHIN_S)
             points.run.skip("it needs an operator")
-    assert (points.run.kinds, points.run.tried, points.run.skipped) == (4, 3, {"it needs an operator": 1})
+    assert (points.run.turns.total, points.run.tried, points.run.skipped) == (
+        4,
+        3,
+        {"it needs an operator": 1},
+    )
+
+
+def test_a_test_that_catches_a_failure_goes_on_although_further_nodes_have_exited(cluster_factory):
+    cluster = start_shop(cluster_factory, "renamed", nodes=2)
+    with cluster.crash_points() as points:
+        place_orders(cluster["s1"])
+    for _ in turns(cluster, points):
+        for node in cluster.nodes:
+            os.kill(node.process.pid, signal.SIGABRT)
+            node.process.wait(WITHIN_S)
+        with pytest.raises(NodeDied):
+            cluster.wait_ready(within_s=WITHIN_S)
+    assert points.run.tried == points.run.turns.total > 1
 
 
 def test_an_exit_that_the_body_has_not_noticed_fails_its_own_point(cluster_factory):
@@ -233,6 +303,33 @@ def test_a_shared_mapping_makes_only_the_points_of_a_kill_doubtful(cluster_facto
         place_orders(cluster["s1"])
     (point,) = turns(cluster, points)
     assert point.mapped_file == (None if power_loss else f"`{FILE}` of s1")
+
+
+def test_a_failure_inside_an_msync_is_certain(cluster_factory):
+    cluster = start_shop(cluster_factory, "flushed_in_halves")
+    with cluster.crash_points(budget_real_s=600) as points:
+        place_orders(cluster["s1"])
+    certain = [point for point in excused_turns(cluster, points) if not point.mapped_file]
+    assert any(f"and syncing `{FILE}`" in str(point) for point in certain)
+
+
+def excused_turns(cluster, points):
+    for point in points:
+        yield point
+        points.run.skip("only the points matter")
+
+
+@pytest.mark.parametrize("power_loss", [False, True])
+def test_a_mapping_that_is_never_flushed_is_named(cluster_factory, power_loss):
+    cluster = start_shop(cluster_factory, "never_flushed")
+    with pytest.raises(FaultNotApplied, match=FILE), cluster.crash_points(power_loss=power_loss):
+        place_orders(cluster["s1"])
+    cluster = start_shop(cluster_factory, "never_flushed_but_logged")
+    with cluster.crash_points(power_loss=power_loss, budget_real_s=0) as points:
+        place_orders(cluster["s1"])
+    list(turns(cluster, points))
+    (gap,) = take_observed(cluster, Case.OUTSIDE_STATE)
+    assert FILE in gap
 
 
 @pytest.mark.parametrize("power_loss", [False, True])
@@ -282,7 +379,7 @@ def test_a_recording_without_any_point_raises(cluster_factory):
     assert recordings_of(cluster) == []
 
 
-@pytest.mark.parametrize("limits", [RecordingLimits(size_bytes=10_000), RecordingLimits(steps=20)])
+@pytest.mark.parametrize("limits", [RecordingLimits(size_bytes=30_000), RecordingLimits(steps=20)])
 def test_a_recording_over_its_limit_is_refused_without_harm_to_the_node(cluster_factory, monkeypatch, limits):
     monkeypatch.setattr(run, "LIMITS", limits)
     cluster = start_shop(cluster_factory, "renamed")

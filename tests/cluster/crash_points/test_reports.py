@@ -5,6 +5,7 @@ import os
 import shlex
 import shutil
 import signal
+import tarfile
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -40,8 +41,13 @@ def run_shop(inner, save, power_loss=False, body=NO_LOSS):
 
 
 def bundle_of(inner):
-    (point,) = inner.pytester.path.glob("bundles/*/private/crash-point")
+    (point,) = inner.pytester.path.glob("bundles/*/private/crash-point.tar")
     return point.parents[1]
+
+
+def saved_orders(bundle, node):
+    with tarfile.open(bundle / "private/crash-point.tar") as archive:
+        return archive.extractfile(f"{node}/{shop.FILE}").read()
 
 
 def headline_of(result):
@@ -67,8 +73,8 @@ def test_a_node_that_does_not_start_is_named_with_its_steps_and_last_words(inner
     assert "JSONDecodeError" in headline
     assert_one_traceback_and_no_supervisor(result)
     assert "s2 does not start after a crash" in (bundle / "report.html").read_text()
-    assert (bundle / "private/crash-point/s2" / shop.FILE).read_bytes() == b""
-    assert json.loads((bundle / "private/crash-point/s1" / shop.FILE).read_text()) == []
+    assert saved_orders(bundle, "s2") == b""
+    assert json.loads(saved_orders(bundle, "s1")) == []
 
     inner.may_leave_directories = True  # The command keeps the cluster.
     again = start_from_files(inner, result)
@@ -82,7 +88,7 @@ def test_a_node_that_does_not_start_is_named_with_its_steps_and_last_words(inner
 def test_a_failed_assertion_names_its_point_and_the_bundle_has_the_files_from_before_the_start(inner):
     result = run_shop(inner, "synced", power_loss=True, body='cluster["s2"].api.post("/new"); assert False')
     assert "a power loss of all nodes, with s2 before creating `orders.new`" in headline_of(result)
-    assert json.loads((bundle_of(inner) / "private/crash-point/s2" / shop.FILE).read_text()) == []
+    assert json.loads(saved_orders(bundle_of(inner), "s2")) == []
 
 
 def test_a_failure_lists_the_steps_on_both_sides_of_its_point_in_their_order(inner):
@@ -137,15 +143,22 @@ def test_servers_that_store_addresses_start_from_the_files_in_a_bundle(inner, ke
     if "skipped" in result.parseoutcomes():
         pytest.skip(next(line for line in result.outlines if line.startswith("SKIPPED")).split(": ", 1)[1])
     assert headline_of(result).startswith("ZeroDivisionError")
-    again = inner(f"--cutheal-crash-point={bundle_of(inner)}/private/crash-point")
+    artifact = shutil.copyfile(bundle_of(inner) / "private/crash-point.tar", inner.pytester.path / "artifact")
+    again = inner(f"--cutheal-crash-point={artifact}")
     again.assert_outcomes(failed=1)
     assert headline_of(again).startswith("all nodes are ready")
 
 
-def test_a_directory_without_a_point_is_refused(inner):
-    result = inner("--cutheal-crash-point=.", test=TEST.format(save="synced", power_loss=False, body="pass"))
+@pytest.mark.parametrize(
+    ("path", "named"), [("empty", "point.json"), ("shop.py", "shop.py"), ("no.tar", "no.tar")]
+)
+def test_a_path_without_a_point_is_refused(inner, path, named):
+    inner.pytester.mkdir("empty")
+    result = inner(
+        f"--cutheal-crash-point={path}", test=TEST.format(save="synced", power_loss=False, body="pass")
+    )
     result.assert_outcomes(failed=1)
-    assert "point.json" in result.stdout.str()
+    assert named in result.stdout.str()
 
 
 def test_a_recording_without_a_loop_is_a_gap_and_an_abandoned_loop_is_cleaned_up(inner):
@@ -172,7 +185,7 @@ def test_a_recording_without_a_loop_is_a_gap_and_an_abandoned_loop_is_cleaned_up
     result = inner("-rA", "-v", test=test)
     result.assert_outcomes(passed=1, failed=2)
     result.stdout.fnmatch_lines(["FAILED *::test_without_a_loop*", "FAILED *::test_fails_in_the_loop*"])
-    assert result.stdout.str().count("kinds of points") == 1
+    assert result.stdout.str().count(" points, from ") == 1
 
 
 def test_ctrl_c_in_the_loop_leaves_no_process_and_no_mount(inner):

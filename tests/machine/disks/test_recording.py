@@ -11,13 +11,14 @@ from hypothesis import strategies as st
 
 from cutheal.clock import monotonic
 from cutheal.harness.machine.disks.ext4 import COMMIT_S, WRITE_BACK_S
+from cutheal.harness.machine.disks.power_states import NAMED_STATES
 from cutheal.harness.machine.disks.recording.control import (
     SPACING,
     RecordingControl,
     RecordingLimits,
     Spacing,
 )
-from cutheal.harness.machine.disks.recording.file_trees import remove_contents
+from cutheal.harness.machine.disks.recording.file_trees import remove_contents, stored_bytes
 from cutheal.harness.machine.disks.recording.steps import Action
 from tests.machine.disks.machine import start_machine
 from tests.machine.disks.random_operations import describe_tree
@@ -106,8 +107,8 @@ def prepared(machine, operations):
         yield execute
 
 
-def files_at(machine, recording, time, *, power_loss=False):
-    recording.restore(time, power_loss=power_loss)
+def files_at(machine, recording, time):
+    recording.restore(time)
     with program_on(machine) as execute:
         return execute("describe")
 
@@ -157,8 +158,77 @@ def test_each_instant_with_power_loss_has_what_lose_power_leaves(machine, before
                     execute(*operation)
                 machine.disk.lose_power()
                 left = describe_tree(machine.backing)
-            recording.restore(time, power_loss=True)
+            recording.restore(time, "nothing")
             assert describe_tree(machine.backing) == left
+
+
+def times_of(directory):
+    return {str(path): path.lstat().st_mtime_ns for path in [directory, *directory.rglob("*")]}
+
+
+@pytest.mark.parametrize("spacing", [SPACING, DENSE])
+def test_each_instant_has_the_modification_times_of_then(machine, spacing):
+    during = [
+        WRITE,
+        ("open", 1, "d/a", os.O_CREAT),
+        ("symlink", "c"),
+        ("rename", "a", "d/a"),
+        ("truncate", 0, 1),
+    ]
+    with new_recording(machine) as recording:
+        with prepared(machine, []) as execute:
+            recording.start(RecordingLimits())
+            expected = [(execute(*operation), times_of(machine.backing)) for operation in during]
+            recording.finish(is_down=False, spacing=spacing)
+        for time, times in expected:
+            recording.restore(time)
+            assert times_of(machine.backing) == times
+
+
+def test_a_power_loss_leaves_the_modification_times_of_the_last_commit(machine):
+    with new_recording(machine) as recording:
+        with prepared(machine, []) as execute:
+            recording.start(RecordingLimits())
+            execute(*WRITE)
+            execute("sync_directory")
+            committed = times_of(machine.backing)
+            time = [execute("write", 1, 0, 1, 7), execute("rename", "b", "d/a")][-1]
+            recording.finish(is_down=False)
+        recording.restore(time, "nothing")
+        assert times_of(machine.backing) == committed
+
+
+def test_states_with_equal_files_have_one_digest_and_others_say_what_is_lost(machine):
+    with new_recording(machine) as recording:
+        with prepared(machine, []) as execute:
+            recording.start(RecordingLimits())
+            times = [execute("write", 0, 0, 1, 7), execute("rename", "a", "b"), execute("syncfs", 0)]
+            recording.finish(is_down=False)
+        written, replaced, synced = (
+            [recording.restore(time, state) for state in NAMED_STATES] for time in times
+        )
+    assert [len({remains.digest for remains in states}) for states in (written, replaced, synced)] == [
+        1,
+        2,
+        1,
+    ]
+    assert [remains.losses for remains in (written[0], *replaced[:2], synced[0])] == [
+        ["`a` is empty"],
+        ["`a` is empty", "`a` is not renamed to `b`"],
+        ["`b` has its size, but not its data"],
+        [],
+    ]
+
+
+def test_all_copies_of_a_file_that_is_replaced_again_and_again_stay_within_the_limit(machine):
+    limit_bytes = 4 << 20
+    code = "import os\nfor _ in range(1000): print('x' * 1000, file=open('new', 'w')); os.rename('new', 'a')"
+    with new_recording(machine) as recording:
+        recording.start(RecordingLimits(size_bytes=limit_bytes))
+        machine.run(code)
+        recording.finish(is_down=True)
+        assert len(list(recording.directory.glob("start-*"))) > 1
+        assert stored_bytes(recording.directory) < limit_bytes
 
 
 def test_a_step_is_stamped_before_its_call_returns_and_a_point_excludes_it(machine):
@@ -170,7 +240,7 @@ def test_a_step_is_stamped_before_its_call_returns_and_a_point_excludes_it(machi
         (step,) = recording.steps()
         assert (step.action, step.paths) == (Action.WRITE, ("a",))
         assert called < step.time < returned
-        recording.restore(step.time, power_loss=False)
+        recording.restore(step.time)
         assert (machine.backing / "a").read_bytes() == b""
 
 
@@ -183,8 +253,8 @@ def test_data_whose_sync_has_failed_is_lost_although_a_later_sync_succeeds(machi
                 execute("fsync", 0)
             time = execute("fsync", 0)
             recording.finish(is_down=False)
-        for power_loss, content in ((False, b"\2"), (True, b"\1")):
-            recording.restore(time, power_loss=power_loss)
+        for state, content in ((None, b"\2"), ("nothing", b"\1")):
+            recording.restore(time, state)
             assert (machine.backing / "a").read_bytes() == content
 
 
@@ -196,8 +266,8 @@ def test_unsynced_data_survives_a_restart_but_not_a_later_power_loss(machine):
         with program_on(machine) as execute:
             time = execute("mkdir", "c")
         assert recording.finish(is_down=True) == []
-        for power_loss, content in ((False, b"\7"), (True, b"")):
-            recording.restore(time, power_loss=power_loss)
+        for state, content in ((None, b"\7"), ("nothing", b"")):
+            recording.restore(time, state)
             assert (machine.backing / "a").read_bytes() == content
 
 
@@ -211,7 +281,7 @@ def test_the_background_work_of_ext4_follows_the_times_of_the_recording():
             recording.finish(is_down=False)
         left = []
         for delay_s in (0, COMMIT_S, WRITE_BACK_S + COMMIT_S):
-            recording.restore(time + delay_s / speed, power_loss=True)
+            recording.restore(time + delay_s / speed, "nothing")
             left.append(((machine.backing / "c").exists(), (machine.backing / "a").read_bytes()))
     assert left == [(False, b""), (True, b""), (True, b"\7")]
 
@@ -227,7 +297,7 @@ def test_writes_to_a_mapping_that_were_never_flushed_are_noticed(machine):
             program.stdout.readline()
             recording.finish(is_down=False)
             program.kill()
-        assert (Action.WRITE_MAPPED, ("a",)) in [step[1:] for step in recording.steps()]
+        assert (Action.WRITE_MAPPED, ("a",)) in [step[1:3] for step in recording.steps()]
 
 
 def test_files_that_their_owner_may_not_read_are_restored(each_machine):
@@ -239,7 +309,7 @@ def test_files_that_their_owner_may_not_read_are_restored(each_machine):
         time = monotonic()
         each_machine.run("import os; os.chmod('d', 0o700); os.unlink('d/a')")
         recording.finish(is_down=True)
-        recording.restore(time, power_loss=False)
+        recording.restore(time)
     code = (
         "import os; print(os.stat('d').st_mode & 0o777, os.stat('d/a').st_mode & 0o777, open('d/a').read())"
     )

@@ -311,6 +311,17 @@ class DurableQuorum(Quorum, Durable):
             self.apply(entry)
 
 
+class KeepsTornTail(DurableQuorum):
+    """It has a bug: it leaves the torn end of its log, which the next recovery takes for damage."""
+
+    class Files(Storage):
+        def replay(self, number, is_last):
+            if not is_last:
+                return super().replay(number, is_last)
+            self.begin_segment(number + 1)
+            return decode(self.path(number, "wal").read_bytes(), len(SEGMENT_HEADER))[0]
+
+
 def make_app(node):
     """Start the store whose class the variable STORE names."""
     return globals()[os.environ["STORE"]](node).start()

@@ -69,9 +69,11 @@ def take_checkpoint(disk: SimulatedDisk, backing: Path, directory: Path) -> Chec
     checkpoint.files.mkdir(parents=True)
     checkpoint.nameless_files.mkdir()
     paths = copy_tree(backing, checkpoint.files) | {ROOT: "."}
+    undo_references = disk.undo_references()  # What starts from a checkpoint has nothing to undo.
     for node_id, inode in disk.inodes:
+        references = inode.references - undo_references[node_id]
         root, path = ROOT, paths.get(node_id)
-        if node_id in (ROOT, TRASH) or inode.references <= 0:
+        if node_id in (ROOT, TRASH) or references <= 0:
             continue
         if path is None:
             if not disk.inodes.is_regular_file(node_id) or inode.reopen_at is not None:
@@ -79,7 +81,7 @@ def take_checkpoint(disk: SimulatedDisk, backing: Path, directory: Path) -> Chec
             root, path = TRASH, f"open-{node_id}"
             copy_file(inode.path, str(checkpoint.nameless_files / path), os.fstat(inode.fd))
         allocation = inode.content.model.allocation() if inode.content else None
-        checkpoint.inodes[node_id] = KnownInode(root, path, inode.references, allocation)
+        checkpoint.inodes[node_id] = KnownInode(root, path, references, allocation)
     owners = disk.inodes.owners
     checkpoint.owners.update({paths[node_id]: owners[node_id] for node_id in owners.keys() & paths.keys()})
     return checkpoint

@@ -1,12 +1,14 @@
 """Executes the commands of `RecordingControl` in the disk's process."""
 
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from cutheal.harness.machine.disks.inodes import InodeTable
 from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint, take_checkpoint
-from cutheal.harness.machine.disks.recording.control import RecordingLimits, Spacing
+from cutheal.harness.machine.disks.recording.control import RecordingLimits, Remains, Spacing
 from cutheal.harness.machine.disks.recording.file_trees import copy_tree, remove_contents
 from cutheal.harness.machine.disks.recording.recorder import Occasion, Recorder
 from cutheal.harness.machine.disks.recording.verified import VerifiedRecording
@@ -49,13 +51,17 @@ class RecordingCommands:
                 with self._disk.lock:
                     self._kept[directory] = take_checkpoint(self._disk, self._backing, directory / "kept")
             case "put_back":
-                self._replace_files(self._kept[directory].copy_to)
+                with self._emptied() as inodes:
+                    inodes.owners = self._kept[directory].copy_to(self._backing)
             case "restore":
-                self._replace_files(lambda target: self._restore(command, target))
+                with self._emptied() as inodes:
+                    inodes.owners, remains = self._restore(command, self._backing)
+                return {"remains": remains}
             case "export":
                 self._export(command, directory / "export", Path(command["target"]))
             case "load":
-                self._replace_files(lambda target: self._load(directory, target))
+                with self._emptied():
+                    copy_tree(directory, self._backing)
             case "discard":
                 self._discard(directory)
             case unknown:
@@ -76,21 +82,22 @@ class RecordingCommands:
             recorder.close()
         if recorder.problem:
             raise ValueError(recorder.problem)
-        self._recordings[directory] = VerifiedRecording(
-            directory, recorder.marks, recorder.caches, spacing, self._replay_open_max
-        )
+        self._recordings[directory] = VerifiedRecording(recorder, spacing, self._replay_open_max)
         return self._recordings[directory]
 
-    def _restore(self, command: Mapping[str, Any], target: Path) -> dict[int, tuple[int, int]]:
-        time = command["time"]
-        power_loss_at = time * self._speed if command["power_loss"] else None
+    def _restore(
+        self, command: Mapping[str, Any], target: Path
+    ) -> tuple[dict[int, tuple[int, int]], Remains]:
+        time, state = command["time"], command["state"]
         recording = self._recordings[Path(command["directory"])]
-        owners = recording.restore(target, time, power_loss_at)
-        if power_loss_at is None:  # A real power loss leaves such a cache outdated too.
+        owners, remains = recording.restore(
+            target, time, None if state is None else (time * self._speed, state)
+        )
+        if state is None:  # A real power loss leaves such a cache outdated too.
             for cache in recording.caches.outdated_in(target):
                 owners.pop(cache.lstat().st_ino, None)
                 cache.unlink()
-        return owners
+        return owners, remains
 
     def _export(self, command: Mapping[str, Any], scratch: Path, target: Path) -> None:
         scratch.mkdir()  # The target may be on a file system that lacks what a replay needs.
@@ -101,18 +108,15 @@ class RecordingCommands:
         finally:
             shutil.rmtree(scratch)
 
-    @staticmethod
-    def _load(source: Path, target: Path) -> dict[int, tuple[int, int]]:
-        copy_tree(source, target)
-        return {}
-
-    def _replace_files(self, fill: Callable[[Path], dict[int, tuple[int, int]]]) -> None:
-        """Replace all files of the disk, which no process is using. `fill` returns their owners."""
+    @contextmanager
+    def _emptied(self) -> Iterator[InodeTable]:
+        """Remove all files of the disk, which no process is using, and hold its lock while it gets others."""
         with self._disk.lock:
             self._disk.journal.sync()  # This is faster than a rollback, and leaves nothing to undo either.
             self._disk.lose_power(None)
             remove_contents(self._backing)
-            self._disk.inodes.owners = fill(self._backing)
+            self._disk.inodes.owners = {}
+            yield self._disk.inodes
 
     def _discard(self, directory: Path) -> None:
         with self._disk.lock:

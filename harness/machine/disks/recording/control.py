@@ -1,9 +1,11 @@
 """The test's side of the recording of one disk."""
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from cutheal.harness.machine.control_channel import CommandClient
+from cutheal.harness.machine.disks.power_states import PowerState
 from cutheal.harness.machine.disks.recording.steps import Step, read_steps
 
 REQUESTS_FILE, STEPS_FILE = "requests", "steps.jsonl"
@@ -13,7 +15,7 @@ RESPONSE_TIMEOUT_REAL_S = 600.0
 
 
 class RecordingLimits(NamedTuple):
-    """The largest recording of one disk. `size_bytes` covers its checkpoints and all writes."""
+    """The largest recording of one disk. `size_bytes` covers all writes, and all copies of the files."""
 
     size_bytes: int = 4 << 30
     steps: int = 1_000_000
@@ -33,6 +35,20 @@ class Spacing(NamedTuple):
 
 
 SPACING = Spacing(requests=250, log_per_copy=1)
+
+
+class Remains(NamedTuple):
+    """How the files of a power loss differ from those of a kill at the same instant.
+
+    Args:
+        losses: Clauses such as "`orders.json` is empty", with those about contents first.
+        digest: Two states of one instant have equal files if they agree in this.
+        was_durable: Whether there was no unsynced work, so that all states are equal.
+    """
+
+    losses: Sequence[str] = ()
+    digest: str = ""
+    was_durable: bool = False
 
 
 class RecordingControl:
@@ -68,13 +84,16 @@ class RecordingControl:
         """Replace the files of the disk with those that `keep_files` has copied. The node must be down."""
         self._request("put_back")
 
-    def restore(self, time: float, *, power_loss: bool) -> None:
-        """Give the disk the files that it had before a CLOCK_MONOTONIC time. The node must be down."""
-        self._request("restore", time=time, power_loss=power_loss)
+    def restore(self, time: float, state: PowerState | None = None) -> Remains:
+        """Give the disk the files that it had before a CLOCK_MONOTONIC time. The node must be down.
 
-    def export(self, time: float, target: Path, *, power_loss: bool) -> None:
+        With a `state`, they are the files that a power loss leaves.
+        """
+        return Remains(*self._request("restore", time=time, state=state)["remains"])
+
+    def export(self, time: float, state: PowerState | None, target: Path) -> None:
         """Create a directory with the files that `restore` would give the disk."""
-        self._request("export", time=time, power_loss=power_loss, target=str(target))
+        self._request("export", time=time, state=state, target=str(target))
 
     def load(self) -> None:
         """Replace the files of the disk with those in `directory`, which `export` has created."""

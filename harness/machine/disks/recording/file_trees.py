@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from cutheal.harness.machine.disks.attribute_changes import read_extended
+
 CHUNK_BYTES = 1 << 20
 
 
@@ -28,7 +30,7 @@ def walk(root: Path) -> Iterator[tuple[str, os.stat_result]]:
 
 def stored_bytes(root: Path) -> int:
     """Return how much space a copy of a tree needs at most."""
-    return sum(min(status.st_size, status.st_blocks * 512) for _, status in walk(root))
+    return sum(status.st_blocks * 512 for _, status in walk(root))
 
 
 def copy_tree(source: Path, target: Path) -> dict[int, str]:
@@ -126,10 +128,9 @@ def _copy_attributes(original: str, copy: str, status: os.stat_result) -> None:
     if os.geteuid() == 0:  # All files of an ordinary user's disk belong to that user.
         os.chown(copy, status.st_uid, status.st_gid, follow_symlinks=False)
     if not stat.S_ISLNK(status.st_mode):
-        with suppress(OSError):  # The file system has no extended attributes.
-            for name in os.listxattr(original):  # type: ignore[attr-defined, unused-ignore]
-                with suppress(PermissionError):  # It is one such as an SELinux label.
-                    os.setxattr(copy, name, os.getxattr(original, name))  # type: ignore[attr-defined, unused-ignore]
+        for name, value in read_extended(original).items():
+            with suppress(OSError):  # The target has no extended attributes, or it is an SELinux label.
+                os.setxattr(copy, name, value)  # type: ignore[attr-defined, unused-ignore]
         os.chmod(copy, stat.S_IMODE(status.st_mode))  # noqa: PTH101 - the path is a string
     os.utime(copy, ns=(status.st_atime_ns, status.st_mtime_ns), follow_symlinks=False)
 

@@ -17,14 +17,12 @@ from cutheal.harness.machine.disks.recording.control import REQUESTS_FILE, STEPS
 from cutheal.harness.machine.disks.recording.file_trees import stored_bytes
 from cutheal.harness.machine.disks.recording.mapped_files import CachePaths
 from cutheal.harness.machine.disks.recording.request_log import SYNC_ALL, LoggedRequest
-from cutheal.harness.machine.disks.recording.request_steps import STEP_OPCODES, StepNames
+from cutheal.harness.machine.disks.recording.request_steps import STEP_OPCODES, StepNames, crossed_unit
 from cutheal.harness.machine.disks.recording.steps import Action, Step
 from cutheal.harness.machine.disks.simulated_disk import SimulatedDisk
 from cutheal.harness.machine.full_directory import own_lack_of_space
 
-ENTRY_OPCODES = frozenset(
-    {Opcode.LOOKUP, Opcode.CREATE, Opcode.TMPFILE, Opcode.MKDIR, Opcode.MKNOD, Opcode.SYMLINK, Opcode.LINK}
-)
+ENTRY_OPCODES = fuse.CREATING_OPCODES | {Opcode.LOOKUP, Opcode.LINK}
 """The replies to these begin with a node ID, to which the kernel then has a reference."""
 
 _LOGGED_OPCODES = STEP_OPCODES | ENTRY_OPCODES | {Opcode.RELEASE}
@@ -78,7 +76,7 @@ class Recorder:
         directory.mkdir(0o700)
         self._requests = (directory / REQUESTS_FILE).open("wb")
         self._steps = (directory / STEPS_FILE).open("w", encoding="ascii")
-        self._log_bytes = self._copied_bytes = self._step_count = 0
+        self._log_bytes = self._copied_bytes = self._largest_copy_bytes = self._step_count = 0
         self._quiet_since = monotonic()
         self.marks: list[Mark] = []
         """The checkpoints so far, oldest first."""
@@ -87,12 +85,19 @@ class Recorder:
         """Why the recording is incomplete. Nothing more is logged once this is set."""
         self.add_checkpoint(Occasion.REPLACED)
 
+    @property
+    def spare_bytes(self) -> int:
+        """What is left of the limit. A replay, or the files that a loop puts back, need one more copy."""
+        return self._limits.size_bytes - self._log_bytes - self._copied_bytes - self._largest_copy_bytes
+
     def add_checkpoint(self, occasion: Occasion) -> None:
         """Copy all files."""
         if self.problem:
             return
         with self._noting_problems():
-            self._copied_bytes += stored_bytes(self._backing)
+            size_bytes = stored_bytes(self._backing)
+            self._copied_bytes += size_bytes
+            self._largest_copy_bytes = max(self._largest_copy_bytes, size_bytes)
             self._check_limits()
             checkpoint = take_checkpoint(self._disk, self._backing, self.directory / str(len(self.marks)))
             self.caches.note_files(checkpoint.files)
@@ -148,18 +153,25 @@ class Recorder:
             return
         with self._noting_problems():
             now = monotonic()
+            created = [entry_id] if request.opcode in fuse.CREATING_OPCODES else []
+            file_times = [self._times_of(node_id) for node_id in (*request.modified_ids(), *created)]
             logged = LoggedRequest(
-                now, self._disk.journal.now, request, mount_owner, entry_id, has_failed_sync
+                now, self._disk.journal.now, request, mount_owner, entry_id, has_failed_sync, file_times
             )
             logged.write_to(self._requests)
             self._log_bytes += logged.size_bytes
             if request.opcode == SYNC_ALL:
                 self._add_step(Step(now, Action.SYNC_ALL, ()))
             elif request.opcode in STEP_OPCODES:
-                self._add_step(Step(now, *self._names.step_of(request, has_truncated=has_truncated)))
+                action, paths = self._names.step_of(request, has_truncated=has_truncated)
+                self._add_step(Step(now, action, paths, crossed_unit(request)))
             if entry_id:
                 self._names.note_entry(entry_id)
             self._check_limits()
+
+    def _times_of(self, node_id: int) -> tuple[int, int, int]:
+        status = os.fstat(self._disk.inodes[node_id].fd)
+        return node_id, status.st_atime_ns, status.st_mtime_ns
 
     def _add_step(self, step: Step) -> None:
         self._steps.write(step.to_line())
@@ -169,7 +181,7 @@ class Recorder:
 
     def _check_limits(self) -> None:
         advice = "record a shorter run, or one with less data"
-        if self._log_bytes + self._copied_bytes > self._limits.size_bytes:
+        if self.spare_bytes < 0:
             limit = f"{self._limits.size_bytes / (1 << 20):,.0f} MiB"
             raise _LimitReached(f"its files and writes exceed the limit of {limit}; {advice}")
         if self._step_count > self._limits.steps:

@@ -12,7 +12,10 @@ from cutheal.harness.machine.disks import fuse_protocol as fuse
 from cutheal.harness.machine.disks.fuse_operations import FuseOperations
 from cutheal.harness.machine.disks.fuse_protocol import Opcode, Request
 from cutheal.harness.machine.disks.inodes import ROOT
+from cutheal.harness.machine.disks.power_states import PowerState
+from cutheal.harness.machine.disks.recording import remains
 from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint, take_checkpoint
+from cutheal.harness.machine.disks.recording.control import Remains
 from cutheal.harness.machine.disks.recording.file_trees import copy_tree
 from cutheal.harness.machine.disks.recording.request_log import SYNC_ALL, LoggedRequest
 from cutheal.harness.machine.disks.simulated_disk import IoFault, SimulatedDisk
@@ -75,17 +78,19 @@ class Replay:
             return
         if not logged.has_failed_sync:
             self._dispatch(logged)
-            return
-        sync_faults = self._disk.faults["fsync"]
-        sync_faults.append(IoFault(0))
-        with suppress(OSError):
-            self._dispatch(logged)
-        sync_faults.clear()
+        else:
+            sync_faults = self._disk.faults["fsync"]
+            sync_faults.append(IoFault(0))
+            with suppress(OSError):
+                self._dispatch(logged)
+            sync_faults.clear()
+        for node_id, accessed_ns, modified_ns in logged.file_times:
+            os.utime(self._disk.inodes[self._ids[node_id]].path, ns=(accessed_ns, modified_ns))
 
-    def lose_power(self, journal_time: float) -> None:
+    def lose_power(self, journal_time: float, state: PowerState) -> Remains:
         """Roll back what is not durable at a time after the last request."""
         self._now = max(self._now, journal_time)
-        self._disk.lose_power(None)
+        return remains.lose_power(self._disk, state)
 
     def close(self) -> None:
         """Release everything but the files in `target`."""

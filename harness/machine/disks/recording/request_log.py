@@ -1,7 +1,7 @@
 """The file in which a recording keeps its requests. Only the process that has written it reads it."""
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
@@ -10,7 +10,8 @@ from cutheal.harness.machine.disks.fuse_protocol import Request
 SYNC_ALL = 0
 """The opcode under which a `sync()` is logged. FUSE has no request for it, and does not use this number."""
 
-_HEADER = struct.Struct("<2dI2Q4I?I")
+_HEADER = struct.Struct("<2dI2Q4I?BI")
+_TIMES = struct.Struct("<Q2q")
 
 
 class LoggedRequest(NamedTuple):
@@ -23,6 +24,8 @@ class LoggedRequest(NamedTuple):
         mount_owner: The uid and gid of the user who had mounted the disk.
         entry_id: The node ID of the file that it has found or created, or 0.
         has_failed_sync: Whether a fault has made its sync fail.
+        file_times: The node ID of each inode that it has modified or created, with the access time and the
+            modification time that it has left, in nanoseconds.
     """
 
     time: float
@@ -31,11 +34,12 @@ class LoggedRequest(NamedTuple):
     mount_owner: tuple[int, int] = (0, 0)
     entry_id: int = 0
     has_failed_sync: bool = False
+    file_times: Sequence[tuple[int, int, int]] = ()
 
     @property
     def size_bytes(self) -> int:
         """How much of a log it takes."""
-        return _HEADER.size + len(self.request.body)
+        return _HEADER.size + _TIMES.size * len(self.file_times) + len(self.request.body)
 
     def write_to(self, log: BinaryIO) -> None:
         """Append the request to a log."""
@@ -50,9 +54,11 @@ class LoggedRequest(NamedTuple):
             request.gid,
             *self.mount_owner,
             self.has_failed_sync,
+            len(self.file_times),
             len(request.body),
         )
         log.write(header)
+        log.writelines(_TIMES.pack(*times) for times in self.file_times)
         log.write(request.body)
 
 
@@ -62,9 +68,11 @@ def read_requests(path: Path, start: int, stop: int) -> Iterator[LoggedRequest]:
         offset = log.seek(start)
         while offset < stop:
             time, journal_time, opcode, node_id, entry_id, *rest = _HEADER.unpack(log.read(_HEADER.size))
-            uid, gid, mount_uid, mount_gid, has_failed_sync, size = rest
+            uid, gid, mount_uid, mount_gid, has_failed_sync, times_count, size = rest
+            file_times = list(_TIMES.iter_unpack(log.read(_TIMES.size * times_count)))
             request = Request(opcode, 0, node_id, uid, gid, memoryview(log.read(size)))
-            offset += _HEADER.size + size
-            yield LoggedRequest(
-                time, journal_time, request, (mount_uid, mount_gid), entry_id, has_failed_sync
+            logged = LoggedRequest(
+                time, journal_time, request, (mount_uid, mount_gid), entry_id, has_failed_sync, file_times
             )
+            offset += logged.size_bytes
+            yield logged

@@ -3,6 +3,7 @@
 import os
 
 from cutheal.harness.machine.disks import fuse_protocol as fuse
+from cutheal.harness.machine.disks.ext4 import BLOCK, SECTOR
 from cutheal.harness.machine.disks.fuse_protocol import Fattr, Opcode, Request, SetattrIn
 from cutheal.harness.machine.disks.inodes import InodeTable
 from cutheal.harness.machine.disks.recording.steps import Action
@@ -77,6 +78,14 @@ class StepNames:
             return action, (source,)
         (new_parent,) = fuse.RENAME_IN.unpack_from(request.body)
         return action, (source, os.path.normpath(f"{self.path_of(new_parent)}/{names[1]}"))
+
+
+def crossed_unit(request: Request) -> int:
+    """Return the `Step.crossed_unit` of a request."""
+    if request.opcode != Opcode.WRITE:
+        return 0
+    offset, size, _ = fuse.WRITE_IN.unpack_from(request.body)
+    return next((unit for unit in (BLOCK, SECTOR) if offset % unit + size > unit), 0)
 
 
 def _file_action(request: Request) -> Action:

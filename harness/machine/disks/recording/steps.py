@@ -34,11 +34,14 @@ class Step(NamedTuple):
         time: The CLOCK_MONOTONIC time after the step was done, and before the node learned of that.
         action: What the step does.
         paths: The files that it is about, relative to the data directory.
+        crossed_unit: For a write that goes beyond one block, or else one sector, the size of that in bytes.
+            A power loss can cut only such a write.
     """
 
     time: float
     action: Action
     paths: tuple[str, ...]
+    crossed_unit: int = 0
 
     def __str__(self) -> str:
         return self.action.format(*map(printable, self.paths)).replace("`.`", "the data directory")
@@ -50,12 +53,12 @@ class Step(NamedTuple):
 
     def to_line(self) -> str:
         """Return the step as a line for `read_steps`."""
-        return json.dumps([self.time, self.action.name, *self.paths]) + "\n"
+        return json.dumps([self.time, self.action.name, self.crossed_unit, *self.paths]) + "\n"
 
 
 def read_steps(path: Path) -> Iterator[Step]:
     """Yield the steps of a file, oldest first."""
     with path.open(encoding="ascii") as lines:
         for line in lines:
-            time, action, *paths = json.loads(line)
-            yield Step(time, Action[action], tuple(paths))
+            time, action, crossed_unit, *paths = json.loads(line)
+            yield Step(time, Action[action], tuple(paths), crossed_unit)

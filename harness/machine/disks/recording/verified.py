@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 from cutheal.clock import monotonic, wall_ns
 from cutheal.excerpt import printable
+from cutheal.harness.machine.disks.power_states import PowerState
 from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint
-from cutheal.harness.machine.disks.recording.control import REQUESTS_FILE, Spacing
+from cutheal.harness.machine.disks.recording.control import REQUESTS_FILE, Remains, Spacing
 from cutheal.harness.machine.disks.recording.file_trees import differing_paths, stored_bytes
-from cutheal.harness.machine.disks.recording.mapped_files import CachePaths
-from cutheal.harness.machine.disks.recording.recorder import Mark, Occasion
+from cutheal.harness.machine.disks.recording.recorder import Mark, Occasion, Recorder
 from cutheal.harness.machine.disks.recording.replay import MissingFile, Replay
 from cutheal.harness.machine.disks.recording.request_log import LoggedRequest, read_requests
 
@@ -44,9 +44,7 @@ class VerifiedRecording:
     """The checkpoints and requests of one disk.
 
     Args:
-        directory: The directory of the recording.
-        marks: Its checkpoints, of which the last one ends it.
-        caches: Where it has had files that a crash point has to do without.
+        recorder: What has written the recording. Its last checkpoint ends it.
         spacing: How often the verification adds a checkpoint of its own.
         open_max: Returns how many inodes a replay may keep open.
 
@@ -54,49 +52,43 @@ class VerifiedRecording:
         ValueError: The requests do not lead to the files that the disk really had.
     """
 
-    def __init__(
-        self,
-        directory: Path,
-        marks: Sequence[Mark],
-        caches: CachePaths,
-        spacing: Spacing,
-        open_max: Callable[[], int],
-    ) -> None:
-        self._directory = directory
-        self._scratch = directory / "scratch"
-        self.caches = caches
+    def __init__(self, recorder: Recorder, spacing: Spacing, open_max: Callable[[], int]) -> None:
+        self._directory = recorder.directory
+        self._scratch = recorder.directory / "scratch"
+        self.caches = recorder.caches
+        self._spare_bytes = recorder.spare_bytes
         self._spacing = spacing
         self._open_max = open_max
-        self._end_offset = marks[-1].offset
+        self._end_offset = recorder.marks[-1].offset
         self._starts: list[_Start] = []
         """Oldest first. They include each mark that the requests before it do not lead to."""
         self.gaps: list[tuple[float, float]] = []
         """The periods in which the node was down and its files were changed, at some unknown time."""
-        remaining = list(marks)
+        remaining = list(recorder.marks)
         while remaining:
             mark = remaining.pop(0)
             self._starts.append(_Start(mark.checkpoint, mark.time, mark.offset))
             if remaining:
                 self._drop_reached(remaining)
 
-    def restore(self, target: Path, time: float, power_loss_at: float | None) -> dict[int, tuple[int, int]]:
-        """Fill an empty directory with the files of an instant, and return their `InodeTable.owners`.
+    def restore(
+        self, target: Path, time: float, power_loss: tuple[float, PowerState] | None
+    ) -> tuple[dict[int, tuple[int, int]], Remains]:
+        """Fill an empty directory with the files of an instant. Return their `InodeTable.owners` and losses.
 
         Args:
             target: A directory on the file system of the recording.
             time: A CLOCK_MONOTONIC time. The steps with an earlier stamp have been done.
-            power_loss_at: The same time on the journal's clock, if what was not durable is to be lost.
+            power_loss: The same time on the journal's clock, and what the disk keeps, if it loses power.
         """
-        suitable = (start for start in self._starts if start.suits_power_loss or power_loss_at is None)
+        suitable = (start for start in self._starts if start.suits_power_loss or power_loss is None)
         start = [self._starts[0], *(start for start in suitable if start.time < time)][-1]
         with closing(self._replay(start, target)) as replay:
             for logged in self._requests(start.offset, self._end_offset):
                 if logged.time >= time:
                     break
                 replay.execute(logged)
-            if power_loss_at is not None:
-                replay.lose_power(power_loss_at)
-            return replay.owners
+            return replay.owners, replay.lose_power(*power_loss) if power_loss else Remains()
 
     def _drop_reached(self, marks: list[Mark]) -> None:
         """Replay from the latest start, and remove each next mark as long as the replay reaches it."""
@@ -134,10 +126,12 @@ class VerifiedRecording:
             is_due = count >= spacing.requests * (1 if replay.is_durable else 2)
             if not is_due or offset < due_offset:
                 continue
-            due_offset = self._starts[-1].offset + round(spacing.log_per_copy * stored_bytes(self._scratch))
+            copy_bytes = stored_bytes(self._scratch)
+            due_offset = self._starts[-1].offset + round(spacing.log_per_copy * copy_bytes)
             count = 0
-            if offset >= due_offset:
+            if offset >= due_offset and copy_bytes <= self._spare_bytes:
                 checkpoint = replay.take_checkpoint(self._directory / f"start-{len(self._starts)}")
+                self._spare_bytes -= stored_bytes(checkpoint.directory)
                 self._starts.append(_Start(checkpoint, logged.time, offset, replay.is_durable))
 
     def _replay(self, start: _Start, target: Path) -> Replay:

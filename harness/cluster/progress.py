@@ -1,4 +1,4 @@
-"""Tells the user what a slow replication check is doing, so that it is not taken for a hang."""
+"""Tells the user what a slow check is doing, so that it is not taken for a hang."""
 
 from collections.abc import Callable, Sequence
 from threading import get_ident
