@@ -28,7 +28,7 @@ jobs:
           key: cutheal-servers-${{ runner.arch }}-postgres-16 # change it when your tests name other versions
       # Needed for netns=True and disk=True, because Ubuntu restricts unprivileged user namespaces.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: pytest --cutheal-links=toxiproxy --cutheal-bundles=failures --junitxml=results.xml
+      - run: pytest --cutheal-bundles=failures --junitxml=results.xml
       - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:
