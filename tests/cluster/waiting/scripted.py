@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from cutheal.harness.cluster.nodes import startup
-from cutheal.harness.cluster.waiting import observation, waits
+from cutheal.harness.cluster.waiting import polling, waits
 from cutheal.harness.machine.logs.logs import LogFile
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.waits import timeout_policy
@@ -56,7 +56,7 @@ class ScriptedRoster:
     """The part of a `Roster` that waits use. s2 becomes the leader at `elected_at_s`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.clock = VirtualClock(monkeypatch, timeout_policy, observation, startup)
+        self.clock = VirtualClock(monkeypatch, timeout_policy, polling, startup)
         program = SimpleNamespace(
             capabilities=set(Capability),
             no_answer=(ConnectionError,),

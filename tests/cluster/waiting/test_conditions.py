@@ -8,7 +8,7 @@ import pytest
 from cutheal import ConditionNotMet
 from cutheal.coroutines import WrongLoop
 from cutheal.harness.cluster.systems.formation import NotYet
-from cutheal.harness.cluster.waiting import observation
+from cutheal.harness.cluster.waiting import polling
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.waits.interruption import CallBlocked
 from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
@@ -210,7 +210,7 @@ def test_a_coroutine_gets_until_the_deadline_but_is_canceled_before_the_watchdog
 ):
     ends_s = []
     monkeypatch.setattr(
-        observation,
+        polling,
         "resolve_in_test_loop",
         lambda _result, _, real_s: ends_s.append(roster.clock.elapsed_s + real_s),
     )
