@@ -57,8 +57,10 @@ def describe_state(point: CrashPoint) -> str:
 
 
 def _position(point: CrashPoint, node: str) -> str:
-    losses = point.losses.get(node)
-    return f"{point.positions[node]} ({losses[0]})" if losses else point.positions[node]
+    if not (losses := point.losses.get(node)):
+        return point.positions[node]
+    others = f", and {len(losses) - 1} more" if len(losses) > 1 else ""
+    return f"{point.positions[node]} ({losses[0]}{others})"
 
 
 def _event(point: CrashPoint) -> str:

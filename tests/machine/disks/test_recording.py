@@ -220,6 +220,15 @@ def test_states_with_equal_files_have_one_digest_and_others_say_what_is_lost(mac
     ]
 
 
+def test_the_loss_of_a_log_is_listed_after_that_of_data(machine):
+    with new_recording(machine) as recording:
+        with prepared(machine, [("open", 1, "LOG", os.O_CREAT)]) as execute:
+            recording.start(RecordingLimits())
+            time = [execute("write", slot, 0, 1, 7) for slot in (0, 1)][-1]
+            recording.finish(is_down=False)
+        assert recording.restore(time, "nothing").losses == ["`a` is empty", "`LOG` is empty"]
+
+
 def test_all_copies_of_a_file_that_is_replaced_again_and_again_stay_within_the_limit(machine):
     limit_bytes = 4 << 20
     code = "import os\nfor _ in range(1000): print('x' * 1000, file=open('new', 'w')); os.rename('new', 'a')"

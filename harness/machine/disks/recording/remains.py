@@ -1,5 +1,6 @@
 """Says how the files after a power loss differ from those that the node saw."""
 
+import re
 from hashlib import blake2b
 from typing import NamedTuple
 
@@ -16,6 +17,9 @@ _UNDONE = {
     "renamed": "`{}` is not renamed to `{}`",
     "exchanged": "`{}` is not exchanged with `{}`",
 }
+
+_SIDE_FILE = re.compile(r"(^|/)(LOG|LOCK)$|[.-](shm|pid|lock)$")
+"""These nearly always lose something, and seldom explain a failure, so they are listed last."""
 
 
 class _Damage(NamedTuple):
@@ -44,11 +48,15 @@ def lose_power(disk: SimulatedDisk, state: PowerState) -> Remains:
         if path := disk.inodes.relative_path(node_id):
             files[printable(path)] = damage
         disk.inodes.release(node_id)
-    losses = [f"`{path}` {files[path].phrase}" for path in sorted(files)]
+    phrases = {path: f"`{path}` {files[path].phrase}" for path in sorted(files)}
+    of_side_files = [phrases.pop(path) for path in list(phrases) if _SIDE_FILE.search(path)]
+    losses = list(phrases.values())
     losses += [_UNDONE[kind].format(*map(printable, paths)) for kind, *paths in rollback.names]
     losses += [f"`{printable(path)}` has its old attributes" for path in sorted(rollback.attributes)]
     identity = repr((sorted(files.items()), rollback.names, sorted(rollback.attributes)))
-    return Remains(list(dict.fromkeys(losses)), blake2b(identity.encode()).hexdigest(), was_durable)
+    return Remains(
+        list(dict.fromkeys(losses + of_side_files)), blake2b(identity.encode()).hexdigest(), was_durable
+    )
 
 
 def _damage_of(content: FileContent, durable: DurableState, *, has_kept_data: bool) -> _Damage | None:
