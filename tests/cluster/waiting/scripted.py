@@ -34,6 +34,7 @@ class ScriptedNode:
         self.log = LogFile(Path("/nonexistent/log"))
         self.log.last_lines = lambda _: [f"{name}-log"]
         self.state = Mock(working_directory="/srv/shop", program=self.program, part=None)
+        self.state.first_fault_mark.return_value = None
         crashes = Mock(take=lambda: None, doubt=lambda: None)
         self.lifecycle = SimpleNamespace(
             outline_or_reason=self.view_or_reason,
