@@ -34,6 +34,7 @@ from cutheal.harness.machine.full_directory import own_lack_of_space
 from cutheal.harness.machine.kernel import namespaces
 from cutheal.harness.machine.kernel.linux import raise_open_file_limit
 from cutheal.harness.machine.sockets.destination_watch import DestinationRecord
+from cutheal.harness.machine.sockets.gate import Gate
 
 _MESSAGE_BYTES_MAX = 1 << 16
 """Podman sends the state of its container along with the seccomp listener."""
@@ -51,11 +52,11 @@ def main(argv: Sequence[str]) -> int:
         sys.stderr.write(f"{NO_DISK}{diagnosis}\n")
         return 1
     open_files = OpenFiles()
+    loop = EventLoop(Gate())  # In the user namespace that follows, a gate could not tell root from others.
     # The kernel checks file modes for the node. The server itself must not be bound by them.
     namespaces.gain_capabilities()
     os.umask(0)  # the kernel has already applied the node's umask
     raise_open_file_limit()  # every inode that the kernel has cached needs a descriptor here
-    loop = EventLoop()
     server = DiskServer(Path(backing), open_files, float(speed))
     listen_unix(loop, socket_path, server.receive_fd)
     CommandServer(loop, socket_address(control_address), server.execute)

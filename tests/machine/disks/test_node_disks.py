@@ -192,7 +192,7 @@ def test_a_function_node_can_have_a_disk(cluster_factory):
     cluster = cluster_factory(program=program, nodes=1, disk=True)
     assert (cluster["s1"].data_dir / "note").read_text() == "here"
     assert cluster["s1"].lose_power().names == [("made", "note")]
-    assert "made note" in cluster.faults[-1].full_description
+    assert "1 in note" in cluster.faults[-1].full_description
 
 
 def test_a_removed_node_has_neither_clock_nor_disk(cluster_factory):
