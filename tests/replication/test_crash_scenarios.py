@@ -102,9 +102,12 @@ def test_a_node_has_to_start_from_every_point(cluster_factory):
 
 @pytest.mark.usefixtures("small_run")
 def test_further_exits_at_a_failed_point_are_no_second_failure(cluster_factory):
-    cluster = cluster_of(cluster_factory, quirks.RewritesItsStateInPlace)
-    with pytest.raises(NodeDied, match="ValueError"):
-        cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+    for _ in range(5):  # On a busy machine, an ordinary kill in the recording can already meet the bug.
+        cluster = cluster_of(cluster_factory, quirks.RewritesItsStateInPlace)
+        with pytest.raises(NodeDied, match="ValueError"):
+            cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+        if cluster.parts.crash_point_runs[0].current:
+            break
     survivor = next(node for node in cluster.nodes if node.is_running)
     os.kill(survivor.process.pid, signal.SIGTERM)
     cluster.wait_until(lambda: survivor.is_running, False, within_s=600)
