@@ -221,7 +221,7 @@ def test_a_port_that_cutheal_has_just_used_can_be_that_of_a_client(cluster):
         (leader.host, leader.port), source_address=("127.0.0.9", port)
     ) as connection:
         connection.sendall(b"PING\r\n")
-        connection.recv(100)
+        assert connection.recv(100) == b"+PONG\r\n"
         clients = ClientTraffic(deployment, deployment.systems[""]).connections()
     assert port in [seen.client_port for seen in clients if seen.is_open]
 
