@@ -1,7 +1,7 @@
 """Cuts the power of libraries that keep files, and lists each kind of failure.
 
     tests/measurements/file_stores/install DIRECTORY
-    FILE_STORES=DIRECTORY pytest tests/measurements/file_stores -n 2
+    FILE_STORES=DIRECTORY pytest tests/measurements/file_stores/power_losses.py -n 2
 
 A library that promises no durability may lose its latest keys, but none that had reached the disk.
 """
