@@ -18,7 +18,8 @@ from cutheal import (
     read_history,
 )
 from cutheal.harness.checkers.model_registry import check_history
-from cutheal.harness.cluster.replication import crash_rounds, load
+from cutheal.harness.cluster.replication.clients import load
+from cutheal.harness.cluster.replication.rounds import crash_points
 from tests.replication.stores import durable, quirks
 from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, on_store, program, program_of
 
@@ -32,8 +33,8 @@ DURABLE = [durable.DurableElections, durable.DurablePrimary, durable.DurableQuor
 def small_run(monkeypatch):
     """A small load."""
     monkeypatch.setattr(load, "BACKLOG_CHANGES", 60)
-    monkeypatch.setattr(crash_rounds, "BURST_CHANGES", 9)
-    monkeypatch.setattr(crash_rounds, "LOAD_KEYS_PER_CLIENT", 3)
+    monkeypatch.setattr(crash_points, "BURST_CHANGES", 9)
+    monkeypatch.setattr(crash_points, "LOAD_KEYS_PER_CLIENT", 3)
     monkeypatch.setattr(load, "ENOUGH_FRACTION", 0)
 
 

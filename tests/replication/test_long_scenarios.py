@@ -7,8 +7,9 @@ import pytest
 
 from cutheal import read_history
 from cutheal.harness.checkers.model_registry import check_history
-from cutheal.harness.cluster.replication import far_behind_rounds, load
-from cutheal.harness.cluster.replication.large_values import condense, expand
+from cutheal.harness.cluster.replication.clients import load
+from cutheal.harness.cluster.replication.clients.large_values import condense, expand
+from cutheal.harness.cluster.replication.rounds import far_behind
 from tests.replication.stores import long_bugs
 from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, program, program_of
 
@@ -18,8 +19,8 @@ pytestmark = [pytest.mark.takes_long, pytest.mark.timeout(900)]
 @pytest.fixture
 def small_backlog(monkeypatch):
     monkeypatch.setattr(load, "BACKLOG_CHANGES", 150)
-    monkeypatch.setattr(far_behind_rounds, "SMALL_KEYS_PER_CLIENT", 11)
-    monkeypatch.setattr(far_behind_rounds, "VOLUME_KB", 3 * 1024)
+    monkeypatch.setattr(far_behind, "SMALL_KEYS_PER_CLIENT", 11)
+    monkeypatch.setattr(far_behind, "VOLUME_KB", 3 * 1024)
 
 
 def cluster_of(cluster_factory, store, nodes=3, env=None, **options):
@@ -101,7 +102,7 @@ def test_a_replica_that_cannot_catch_up_fails_with_its_own_words(cluster_factory
 @pytest.mark.usefixtures("small_backlog")
 @pytest.mark.parametrize("data", ["/keys", None], ids=["with_data", "without_data"])
 def test_a_replica_that_is_only_slow_gets_a_note(cluster_factory, monkeypatch, data):
-    monkeypatch.setattr(far_behind_rounds, "VOLUME_KB", 8 * 1024)
+    monkeypatch.setattr(far_behind, "VOLUME_KB", 8 * 1024)
     cluster = cluster_of(cluster_factory, long_bugs.SlowWithLargeValues, data=data)
     result = cluster.check_replication("far_behind", KEYS, for_s=1, within_s=5)
     assert result.verdict == "passed"

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from cutheal import Clients, ConditionNotMet, DistributedSystem, HttpClient, NodeDied, ReplicatedStore
-from cutheal.harness.cluster.replication import rejoin
+from cutheal.harness.cluster.replication.judging import rejoin
 from tests.replication.stores import long_bugs
 from tests.replication.subjects import KEYS, program
 

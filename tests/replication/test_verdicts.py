@@ -9,7 +9,7 @@ import pytest
 
 from cutheal import ApiError, Refused, read_history
 from cutheal.harness.checkers.model_registry import check_history
-from cutheal.harness.cluster.replication import agreement
+from cutheal.harness.cluster.replication.judging import agreement
 from cutheal.harness.cluster.replication.preparation import ReplicationPlan, check_replication
 from tests.replication.stores import primary, quirks
 from tests.replication.subjects import KEYS, on_store, program

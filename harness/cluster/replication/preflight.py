@@ -11,11 +11,11 @@ from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.checkers.operation import frozen
 from cutheal.harness.cluster.checks.replicas import change_of
 from cutheal.harness.cluster.checks.store_choice import Connect
-from cutheal.harness.cluster.replication.agreement import await_changes
-from cutheal.harness.cluster.replication.leadership import Leadership
-from cutheal.harness.cluster.replication.store import CALL, CheckedStore
-from cutheal.harness.cluster.replication.stories import Story
-from cutheal.harness.cluster.replication.write_probe import WriteProbe
+from cutheal.harness.cluster.replication.clients.write_probe import WriteProbe
+from cutheal.harness.cluster.replication.judging.agreement import await_changes
+from cutheal.harness.cluster.replication.rules.stories import Story
+from cutheal.harness.cluster.replication.store.checked_store import CALL, CheckedStore
+from cutheal.harness.cluster.replication.store.leadership import Leadership
 from cutheal.harness.workload.workload import Indeterminate, Refused
 from cutheal.verdicts import Case
 

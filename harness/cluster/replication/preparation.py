@@ -18,25 +18,25 @@ from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.progress import Progress
-from cutheal.harness.cluster.replication.check import run_check
-from cutheal.harness.cluster.replication.contents import Contents
-from cutheal.harness.cluster.replication.failure import explain_broken_node
-from cutheal.harness.cluster.replication.keys import Keys
-from cutheal.harness.cluster.replication.large_values import LargeValueClient
+from cutheal.harness.cluster.replication.clients.large_values import LargeValueClient
+from cutheal.harness.cluster.replication.judging.failure import explain_broken_node
+from cutheal.harness.cluster.replication.judging.wipes import expecting_refusal
 from cutheal.harness.cluster.replication.preflight import set_up
 from cutheal.harness.cluster.replication.results import ReplicationResult, ResultBuilder
+from cutheal.harness.cluster.replication.rules.keys import Keys
+from cutheal.harness.cluster.replication.rules.stories import LARGE_VALUES, LAST_DELETE
 from cutheal.harness.cluster.replication.scenarios import BY_NAME
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
-from cutheal.harness.cluster.replication.stage import BACKLOG_KEYS, Stage
-from cutheal.harness.cluster.replication.store import (
+from cutheal.harness.cluster.replication.staging.stage import BACKLOG_KEYS, Stage
+from cutheal.harness.cluster.replication.steps import run_check
+from cutheal.harness.cluster.replication.store.checked_store import (
     CALL,
     FOR_NODE_S,
     WITHIN_NODE_S,
     CannotGoOn,
     CheckedStore,
 )
-from cutheal.harness.cluster.replication.stories import LARGE_VALUES, LAST_DELETE
-from cutheal.harness.cluster.replication.wipes import expecting_refusal
+from cutheal.harness.cluster.replication.store.contents import Contents
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require

@@ -10,19 +10,18 @@ from functools import partial
 from typing import NamedTuple
 
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.replication import (
-    catch_up_rounds,
-    clock_rounds,
-    failover_rounds,
-    far_behind_rounds,
-    long_partition_rounds,
-    race_rounds,
+from cutheal.harness.cluster.replication.clients.concurrent_writes import streaming
+from cutheal.harness.cluster.replication.judging.moments import Event, Moment
+from cutheal.harness.cluster.replication.rounds import (
+    clock_skew,
+    concurrent_clients,
+    crash_in_catch_up,
+    failover,
+    far_behind,
+    long_partition,
 )
-from cutheal.harness.cluster.replication.concurrent_writes import streaming
-from cutheal.harness.cluster.replication.crash_rounds import crash_points
-from cutheal.harness.cluster.replication.moments import Event, Moment
-from cutheal.harness.cluster.replication.stage import REPLICATION_ATTEMPT, Round, Stage
-from cutheal.harness.cluster.replication.stories import (
+from cutheal.harness.cluster.replication.rounds.crash_points import crash_points
+from cutheal.harness.cluster.replication.rules.stories import (
     BULK_STORIES,
     FAILOVER_STORIES,
     LEADER_DELETE,
@@ -36,7 +35,8 @@ from cutheal.harness.cluster.replication.stories import (
     TWO_NODE_RACES,
     Story,
 )
-from cutheal.harness.cluster.replication.unusual_data import UNUSUAL_STORIES
+from cutheal.harness.cluster.replication.staging.stage import REPLICATION_ATTEMPT, Round, Stage
+from cutheal.harness.cluster.replication.staging.unusual_data import UNUSUAL_STORIES
 from cutheal.harness.programs.protocol import Capability
 from cutheal.verdicts import Case
 
@@ -338,22 +338,20 @@ _SHORT_BY_NAME = {
     "everything_deleted": Scenario(_everything_deleted, _CUTS),
     "unusual_data": Scenario(_unusual_data, _CUTS, UNUSUAL_STORIES),
     "failover": Scenario(
-        failover_rounds.ROUNDS, _CUTS + RESTARTS, FAILOVER_STORIES, deposes=True, needs_successor=True
+        failover.ROUNDS, _CUTS + RESTARTS, FAILOVER_STORIES, deposes=True, needs_successor=True
     ),
     "concurrent_clients": Scenario(
-        race_rounds.ROUNDS, _CUTS + RESTARTS, TWO_NODE_RACES + ONE_NODE_RACES + STREAM_STORIES
+        concurrent_clients.ROUNDS, _CUTS + RESTARTS, TWO_NODE_RACES + ONE_NODE_RACES + STREAM_STORIES
     ),
-    "crash_in_catch_up": Scenario(catch_up_rounds.ROUNDS, _CUTS + RESTARTS, BULK_STORIES),
+    "crash_in_catch_up": Scenario(crash_in_catch_up.ROUNDS, _CUTS + RESTARTS, BULK_STORIES),
     "clock_skew": Scenario(
-        clock_rounds.ROUNDS, (*_CUTS, *RESTARTS, Capability.PAUSE), SKEW_STORIES, skews=True
+        clock_skew.ROUNDS, (*_CUTS, *RESTARTS, Capability.PAUSE), SKEW_STORIES, skews=True
     ),
 }
 
 _LONG_BY_NAME = {
-    "long_partition": Scenario(
-        long_partition_rounds.ROUNDS, _CUTS + RESTARTS, LONG_CUT_STORIES, deposes=True
-    ),
-    "far_behind": Scenario(far_behind_rounds.ROUNDS, _CUTS + RESTARTS, BULK_STORIES + LOAD_STORIES),
+    "long_partition": Scenario(long_partition.ROUNDS, _CUTS + RESTARTS, LONG_CUT_STORIES, deposes=True),
+    "far_behind": Scenario(far_behind.ROUNDS, _CUTS + RESTARTS, BULK_STORIES + LOAD_STORIES),
     "crash_points": Scenario((crash_points,), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True),
     "power_loss": Scenario(
         (partial(crash_points, power_loss=True),), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True

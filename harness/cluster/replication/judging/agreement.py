@@ -1,0 +1,295 @@
+"""Waits until the nodes agree on legal values and keep doing so, and fails the check otherwise.
+
+A key is read on every node if it has been changed since the nodes last agreed on it. Any other key is read
+again after a fault, unless the nodes' own contents prove that it has not changed.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache
+
+from cutheal.clock import monotonic
+from cutheal.excerpt import join_words
+from cutheal.harness.checkers import Outcome, Value, Verdict, require
+from cutheal.harness.checkers.eventual.checker import check_eventual, describe_value
+from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
+from cutheal.harness.checkers.formatting import abbreviate
+from cutheal.harness.checkers.models import value_written
+from cutheal.harness.cluster.logged_warnings import new_warnings
+from cutheal.harness.cluster.replication.judging.failure import (
+    describe_shown,
+    failure_with_lines,
+    failure_with_stories,
+)
+from cutheal.harness.cluster.replication.judging.rejoin import await_return
+from cutheal.harness.cluster.replication.judging.suspects import Suspects, find_stuck
+from cutheal.harness.cluster.replication.store.checked_store import CALL, CheckedStore
+from cutheal.harness.cluster.replication.store.data_files import has_data_files
+from cutheal.verdicts import Case
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+HOLD_PER_FAULT = 1 / 3
+"""The nodes have to keep agreeing for this fraction of `for_s`, or for all of it once they have relapsed."""
+
+_CHANGED = (
+    "a value on which all nodes had agreed changed without a write; only expiry or a late message would "
+    "excuse that"
+)
+
+LegalValues = Callable[[str], Sequence[Value]]
+"""Returns the values that the model "eventual" allows a key to have."""
+
+Reads = dict[str, Sequence[str]]
+"""For each key, the nodes on which it has to be read."""
+
+
+def await_changes(store: CheckedStore) -> None:
+    """Wait until the changes since the last agreement, which met no fault, have reached every node."""
+    _await_agreement(store, _begin_wait(store), lambda: _everywhere(store, _changed_keys(store)))
+
+
+def await_all_keys(store: CheckedStore) -> None:
+    """Wait until every node shows a legal value for every key, even for one that was never written."""
+    _await_agreement(store, _begin_wait(store), lambda: _everywhere(store, store.keys.stories))
+
+
+def await_recovery(store: CheckedStore, *, holds: bool = True, reads_bulk: bool = False) -> None:
+    """Wait until all nodes are back from a fault, and agree.
+
+    With `holds`, they have to stay so. With `reads_bulk`, restarted nodes have to show even a backlog's keys.
+    """
+    restarted, store.restarted = store.restarted, []
+    await_return(store, restarted)
+    legal = _begin_wait(store)
+    if all(node in restarted for node in store.nodes):
+        _require_data(store, legal)
+
+    # A node that has restarted has to show its values again, or a later loss of data would excuse them.
+    names = list(dict.fromkeys(node.name for node in restarted))
+    keys = store.keys.stories if reads_bulk else store.keys.without_bulk()
+    with_values = [key for key in keys if store.keys.agreed_values.get(key) is not None]
+    on_restarted: Reads = dict.fromkeys(with_values if names else (), names)
+    # A key that is in both plans is read everywhere, because the right side of `|` wins.
+    _await_agreement(store, legal, lambda: on_restarted | _everywhere(store, _doubtful_keys(store)))
+    store.wiped = []
+    if holds:
+        _hold(store, legal, is_final=False)
+
+
+def await_final_agreement(store: CheckedStore) -> None:
+    """Read every key on every node as final reads, so that the history alone gives the same verdict."""
+    legal = _begin_wait(store)
+
+    def read_all() -> None:
+        _await_agreement(store, legal, lambda: _everywhere(store, store.keys.stories), is_final=True)
+
+    read_all()
+    _hold(store, legal, is_final=True)
+    if check_eventual(store.history.snapshot()).verdict is not Verdict.YES:
+        read_all()  # A read has failed during the hold.
+        require(check_eventual(store.history.snapshot()))
+    store.parts.waits.check_alive_now()
+
+
+def _begin_wait(store: CheckedStore) -> LegalValues:
+    """Begin a wait, and return the legal values. They are cached, because nothing changes a key meanwhile."""
+    store.contents.filter.begin_wait()
+    circumstances = Circumstances.of(store.history.snapshot())
+    return cache(lambda key: ChangeOrder(store.history.subhistory(key), circumstances).legal_values())
+
+
+def _changed_keys(store: CheckedStore) -> list[str]:
+    """Return the keys that have been sent a change since the nodes last agreed on them."""
+    keys = store.keys
+    return [key for key in keys.stories if store.history.change_counts[key] > keys.agreed_changes.get(key, 0)]
+
+
+def _doubtful_keys(store: CheckedStore) -> list[str]:
+    """Return the keys that have been sent a change, or that a fault may have damaged."""
+    agreed, contents = store.keys.agreed_values, store.contents
+    # The many keys of a backlog are too costly to read each time, unless the contents single some out.
+    watched = agreed if contents.entries_by_key else filter(agreed.__contains__, store.keys.without_bulk())
+    unproved = [key for key in watched if not contents.is_proved_unchanged(key, agreed[key])]
+    return [*_changed_keys(store), *unproved]
+
+
+def _everywhere(store: CheckedStore, keys: Iterable[str]) -> Reads:
+    return dict.fromkeys(keys, tuple(store.replicas.clients))
+
+
+def _await_agreement(
+    store: CheckedStore, legal: LegalValues, plan: Callable[[], Reads], *, is_final: bool = False
+) -> None:
+    """Wait until the nodes' contents agree, and the reads of a plan then return the same legal values.
+
+    The plan is made only once the contents agree, because it depends on them.
+    """
+    pending: Reads | None = None  # After the first reads, it has the keys on which the nodes still differ.
+    content_lines: list[str] = []
+    last_seen: list[str] = []
+
+    def have_agreed() -> bool:
+        nonlocal pending
+        store.contents.refresh()
+        content_lines[:] = store.contents.differences() + store.contents.state_problems
+        if content_lines:
+            last_seen[:] = content_lines
+            return False
+        reads = plan() if pending is None else pending
+        unsettled = _read(store, legal, reads, is_final=is_final)
+        pending = _everywhere(store, unsettled)
+        last_seen[:] = describe_shown(unsettled)
+        return not pending
+
+    if not store.poll("the nodes to agree", have_agreed, store.within_real_s, last_seen):
+        fail_unless_correct(store, content_lines)
+    store.agreed_at = monotonic()
+
+
+def _hold(store: CheckedStore, legal: LegalValues, *, is_final: bool) -> None:
+    """Require that the nodes keep agreeing for a while.
+
+    A late message may make them differ again. That is only a fact if they then agree for longer. If they are
+    still relapsing after `within_s`, the check fails.
+    """
+    deadline = monotonic() + store.within_real_s
+    relapse: list[str] = []
+
+    def plan() -> Reads:
+        return _everywhere(store, _doubtful_keys(store))
+
+    def differ_again() -> bool:
+        store.contents.refresh()
+        relapse[:] = store.contents.differences()
+        if not relapse:
+            unsettled = _read(store, legal, plan(), is_final=is_final)
+            wrong = {key: shown for key, shown in unsettled.items() if not _is_right(shown, legal(key))}
+            relapse[:] = describe_shown(wrong)
+        return bool(relapse)
+
+    hold_real_s, has_relapsed = HOLD_PER_FAULT * store.for_real_s, False
+    while store.poll("the agreement to last", differ_again, hold_real_s):
+        if has_relapsed and monotonic() > deadline:
+            fail_unless_correct(store, relapse, problem="The nodes agree only for moments")
+        _await_agreement(store, legal, plan, is_final=is_final)
+        store.verdict.observe(
+            Case.DETAIL, f"the nodes agreed {store.moment}, but then differed again for a while"
+        )
+        hold_real_s, has_relapsed = store.for_real_s, True
+    # One missing response is no relapse, but a node must not pass the hold by staying silent.
+    if store.contents.state_problems:
+        _await_agreement(store, legal, plan, is_final=is_final)
+
+
+def _read(
+    store: CheckedStore, legal: LegalValues, reads: Reads, *, is_final: bool
+) -> dict[str, dict[str, Value]]:
+    """Read keys, and note each agreement. Return what the nodes have shown for the other keys."""
+    keys_by_nodes = defaultdict(list)
+    for key, nodes in reads.items():
+        keys_by_nodes[tuple(nodes)].append(key)
+    unsettled = {}
+    for nodes, keys in keys_by_nodes.items():
+        for key, shown in store.replicas.read(keys, nodes, is_final=is_final).items():
+            value = next(iter(shown.values()), None)
+            # A read on only some nodes can confirm the agreed value, but cannot establish another.
+            is_everywhere = len(nodes) == len(store.nodes)
+            expected = legal(key) if is_everywhere else [store.keys.agreed_values.get(key)]
+            if len(shown) < len(nodes) or not _is_right(shown, expected):
+                unsettled[key] = shown
+                continue
+            value = _settled_value(store, key, value, is_final=is_final)
+            store.keys.agreed_values[key] = value
+            store.keys.agreed_changes[key] = store.history.change_counts[key]
+            store.contents.note_agreement(key, value)
+    return unsettled
+
+
+def _settled_value(store: CheckedStore, key: str, value: Value, *, is_final: bool) -> Value:
+    """Return the legal value that the nodes agree on. It is a violation if nothing accounts for a new one."""
+    keys, count = store.keys, store.history.change_counts[key]
+    if keys.agreed_changes.get(key) != count or (earlier := keys.agreed_values[key]) == value:
+        return value
+    changes = (operation for operation in store.history.subhistory(key) if operation.f != "read")
+    # A change with an unknown outcome may take effect at any time, or show while a log is being replayed.
+    if any(change.outcome is Outcome.INFO and value_written(change) == value for change in changes):
+        keys.displaced.add((key, count, earlier))
+        return value
+    if (key, count, value) in keys.displaced or _CHANGED in store.verdict.observed:
+        return value
+
+    def is_back() -> bool:
+        shown = store.replicas.read([key], is_final=is_final)[key]
+        return shown == dict.fromkeys(store.replicas.clients, earlier)
+
+    if store.poll(f"{key} to have its agreed value again", is_back, store.within_real_s):
+        return earlier
+    change = f"{abbreviate(key)} went from {describe_value(earlier)} to {describe_value(value)}"
+    store.verdict.observe(Case.CHANGED_DATA, _CHANGED, f"{change} {store.moment}")
+    return value
+
+
+def _is_right(shown: Mapping[str, Value], legal: Sequence[Value]) -> bool:
+    """Return whether the nodes that have responded show one legal value."""
+    values = set(shown.values())
+    return len(values) <= 1 and values <= set(legal)
+
+
+def _require_data(store: CheckedStore, legal: LegalValues) -> None:
+    """Raise ValueError if nodes that should be durable have all come back without any value."""
+    if "durable" in store.choice.guaranteed:
+        return  # The wait that follows reports lost writes, and names the setting.
+    names = [node.name for node in store.nodes]
+    expected = [key for key in store.keys.without_bulk() if None not in legal(key)]
+    store.contents.refresh()
+    if not expected or store.contents.differences():
+        return  # Some node has data, and reads must not repair the others.
+
+    def may_have_data() -> bool:
+        return any(store.replicas.read([key])[key] != dict.fromkeys(names) for key in expected)
+
+    # A node that has files may still be loading them.
+    within_real_s = store.within_real_s if any(map(has_data_files, store.nodes)) else store.for_real_s
+    if not store.poll("the restarted nodes to show their data", may_have_data, within_real_s):
+        problem = (
+            f"{CALL}: {join_words(names)} started empty after a kill; if the store keeps its data only "
+            "in memory, pass durable=False"
+        )
+        raise ValueError("\n".join([problem, *new_warnings(store.nodes, store.began)]))
+
+
+def fail_unless_correct(
+    store: CheckedStore,
+    differences: Sequence[str],
+    suspects: Suspects | None = None,
+    problem: str = "The nodes' own contents or states differ",
+) -> None:
+    """After a timeout, read all keys once more, and raise the most telling failure.
+
+    The wait may have timed out on slow reads alone, so this returns if the contents agree, and every node has
+    now returned a legal value for every key. The agreed values stay as they were, so the next wait reads the
+    changed keys again.
+
+    Args:
+        store: The store.
+        differences: How the nodes' own contents differ.
+        suspects: The nodes whose logs the failure quotes. By default, they are those that are stuck.
+        problem: The start of the failure if only the contents differ.
+    """
+    store.replicas.read(list(store.keys.stories), is_final=True)
+    store.parts.waits.check_alive_now()
+    history = store.history.snapshot()
+    conclusion = check_eventual(history)
+    if conclusion.verdict is Verdict.NO:
+        suspects = suspects or find_stuck(store, history)
+        raise failure_with_stories(
+            store, history, conclusion.findings, suspects, do_contents_differ=bool(differences)
+        )
+    if errors := store.replicas.errors:
+        problem = f"Reads fail on {join_words(list(errors))}"
+        raise failure_with_lines(store, problem, errors.values(), suspects=Suspects(list(errors)))
+    if differences:
+        remark = "The last reads of a client were correct, but a read can hide or repair a difference."
+        suspects = suspects or find_stuck(store, history)
+        raise failure_with_lines(store, problem, differences, remark, suspects=suspects)

@@ -1,0 +1,132 @@
+"""Tells a node that catches up slowly from one that never will.
+
+A wait fails only after `within_s` without *progress*, which is any of these:
+
+- A node shows a value for a watched key that it has not shown before.
+- The nodes' own contents differ in fewer entries than ever in this wait.
+- The files of the node that is behind have grown, as they do while it receives a snapshot.
+
+Each of them can happen only so often, so every wait ends.
+"""
+
+import math
+from collections.abc import Sequence
+
+from cutheal.clock import monotonic
+from cutheal.excerpt import join_words
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.replication.judging.agreement import fail_unless_correct
+from cutheal.harness.cluster.replication.judging.suspects import Suspects
+from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
+from cutheal.harness.cluster.replication.store.data_files import describe_files
+from cutheal.verdicts import Case
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+LOOK_INTERVAL = 1 / 6
+"""The time between two looks. It is long, because a look reads large values, and lists all files."""
+
+GROWTH_BYTES = 1 << 20
+"""The files have to grow by this much, because a node that is stuck may still log into its directory."""
+
+SIZE_FACTOR_MAX = 2
+"""Growth beyond so many times the size of the source is no progress, but a transfer that keeps repeating."""
+
+
+def await_catch_up(
+    store: CheckedStore, behind: Node, *, source: Node, watched: Sequence[str], since: float
+) -> None:
+    """Wait until all nodes show the same for some keys, and fail the check if their progress stops.
+
+    Args:
+        store: No client may be changing it.
+        behind: The node that has missed changes.
+        source: The node that has taken them.
+        watched: A few of their keys. A read can repair a key, so the others are left to the next agreement.
+        since: The CLOCK_MONOTONIC time from which the node has been able to catch up.
+    """
+    store.contents.filter.begin_wait()
+    watch = _Watch(store, behind, source, watched)
+
+    def has_caught_up_or_stalled() -> bool:
+        watch.look()
+        return watch.has_caught_up or monotonic() - watch.progressed_at > store.within_real_s
+
+    interval_real_s = LOOK_INTERVAL * store.for_real_s
+    store.poll(f"{behind.name} to catch up", has_caught_up_or_stalled, math.inf, every_real_s=interval_real_s)
+    if not watch.has_caught_up:
+        names = watch.lagging or [behind.name]
+        stall = store.format_duration(monotonic() - watch.progressed_at)
+        preamble = (
+            f"{join_words(names)} {'has' if len(names) == 1 else 'have'} made no progress for {stall}. "
+        )
+        fail_unless_correct(store, watch.content_lines, Suspects(names, preamble))
+    if monotonic() - since > store.within_real_s:
+        store.verdict.observe(
+            Case.DETAIL,
+            "a node made progress, but needed more than within_s to catch up",
+            f"{behind.name} took {store.format_duration(monotonic() - since)}",
+        )
+
+
+class _Watch:
+    """Looks at the nodes again and again, and remembers when they last made progress."""
+
+    def __init__(self, store: CheckedStore, behind: Node, source: Node, keys: Sequence[str]) -> None:
+        self.progressed_at = monotonic()
+        self.lagging: list[str] = []
+        """The nodes that did not show the same as the source at the last look, or did not respond."""
+        self.content_lines: list[str] = []
+        """How the nodes' own contents or states differed at the last look."""
+        self._store = store
+        self._behind = behind
+        self._source = source
+        self._keys = keys
+        self._seen: set[tuple[str, str, object]] = set()
+        self._fewest_differences = math.inf
+        self._largest_bytes = 0
+
+    @property
+    def has_caught_up(self) -> bool:
+        return not (self.lagging or self.content_lines)
+
+    def look(self) -> None:
+        # Each of these has to run, because each also updates its own record.
+        if any([self._look_at_contents(), self._look_at_keys(), self._look_at_files()]):
+            self.progressed_at = monotonic()
+
+    def _look_at_contents(self) -> bool:
+        contents = self._store.contents
+        contents.refresh()
+        differences = contents.differences()
+        self.content_lines = differences + contents.state_problems
+        # A node that is not ready is not compared, so its differences are missing from the count.
+        if contents.state_problems or len(differences) >= self._fewest_differences:
+            return False
+        self._fewest_differences = len(differences)
+        return True
+
+    def _look_at_keys(self) -> bool:
+        shown, source = self._store.replicas.read(self._keys), self._source.name
+        self.lagging = [
+            node.name
+            for node in self._store.nodes
+            if any(
+                node.name not in values or values[node.name] != values.get(source, values[node.name])
+                for values in shown.values()
+            )
+        ]
+        earlier_count = len(self._seen)
+        self._seen.update((node, key, value) for key in shown for node, value in shown[key].items())
+        return len(self._seen) > earlier_count
+
+    def _look_at_files(self) -> bool:
+        size_bytes = _size_bytes(self._behind)
+        if size_bytes < self._largest_bytes + GROWTH_BYTES:
+            return False
+        self._largest_bytes = size_bytes
+        return size_bytes <= SIZE_FACTOR_MAX * _size_bytes(self._source)
+
+
+def _size_bytes(node: Node) -> int:
+    return sum(size_bytes for size_bytes, _ in describe_files(node.data_dir).values())

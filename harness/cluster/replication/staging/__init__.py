@@ -1,0 +1,1 @@
+"""The steps from which rounds are made. Start at `stage.py`."""

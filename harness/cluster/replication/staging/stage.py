@@ -1,0 +1,331 @@
+"""The steps from which the rounds of all scenarios are made."""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from itertools import cycle, islice
+
+from cutheal.clock import monotonic
+from cutheal.harness.checkers import Outcome
+from cutheal.harness.cluster.crash_points.selection import PointSelection
+from cutheal.harness.cluster.cut_scope import CutScope
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
+from cutheal.harness.cluster.replication.clients.player import Player
+from cutheal.harness.cluster.replication.clients.write_probe import WriteProbe
+from cutheal.harness.cluster.replication.judging.agreement import await_changes, await_recovery
+from cutheal.harness.cluster.replication.judging.changes import await_writers, make_changes
+from cutheal.harness.cluster.replication.judging.evidence import look_across_partition
+from cutheal.harness.cluster.replication.judging.moments import Moment
+from cutheal.harness.cluster.replication.judging.wipes import WipeAudit
+from cutheal.harness.cluster.replication.rules.keys import Change
+from cutheal.harness.cluster.replication.rules.stories import BULK_FILLER, BULK_STORIES, STORIES, Story
+from cutheal.harness.cluster.replication.staging.unusual_data import unusual_batches
+from cutheal.harness.cluster.replication.store.checked_store import POLL_REAL_S, CheckedStore
+from cutheal.harness.cluster.replication.store.leadership import Leadership
+from cutheal.harness.faults.active import ActiveCut
+from cutheal.harness.faults.topology import Grudge
+from cutheal.harness.programs.protocol import View
+from cutheal.verdicts import Case
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+BACKLOG_KEYS = 300
+
+ARRIVAL_WAIT = 1 / 2
+"""During a fault, the second parts of stories wait this long for their first parts to arrive."""
+
+REPLICATION_ATTEMPT = 1 / 3
+"""A fault goes on for this long after a change, so that the node's attempt to pass it on meets the fault."""
+
+FAILED_REPLICATION_WAIT = 1 / 6
+"""The same for a round that repeats its fault many times, and so has to keep each one short."""
+
+QUICK_POLL_REAL_S = 0.02
+"""The interval for polls after which the next step has to follow at once, as after a successor's write."""
+
+_ALL_TRAFFIC = CutScope(None, None, None, None)
+
+Round = Callable[["Stage", Node, Node, Node], None]
+"""A function that stages faults around three nodes, and ends without any fault."""
+
+
+class Stage:
+    """Injects faults into a store, and plays stories on it. A *batch* is a list of keys with stories."""
+
+    def __init__(self, store: CheckedStore, points: PointSelection, backlog_keys: int = BACKLOG_KEYS) -> None:
+        self.store = store
+        self.points = points
+        self.nodes = store.nodes
+        self.is_durable = store.promises.durable
+        self.leadership = Leadership(store)
+        self.wipe_audit = WipeAudit(store)
+        self.speed = store.parts.deployment.speed
+        self.backlog_keys = backlog_keys
+        self.creator = store.writers[0]
+        """The node through which keys get their first value. The check sets it before each round."""
+        self.deposed: Node | None = None
+        """The leader that the current round replaces, if any. The check sets that too."""
+        self.follower: Node | None = None
+        """The ordinary node that the first of two long rounds singles out."""
+        self.cuts: list[ActiveCut] = []
+        """All cuts so far, including those that have been healed."""
+        self.large_sizes_kb: Sequence[int] = ()
+        """The sizes of large values that the store accepts. The first round of `far_behind` finds them."""
+        self._accepting: Sequence[str] = store.writers
+        """The nodes that accepted a write in the last `await_writers`, which precedes every round."""
+        self._round_start = 0
+        """The number of operations before the current short round."""
+        self._probe_threads: ClientThreads | None = None
+        """The threads for overlapping probes. They exist only inside `short_round`."""
+        self._player = Player(store, store.replicas)
+        self._stories = store.keys.select(STORIES)
+
+    # ---- keys ----
+
+    def prepare(self) -> tuple[list[str], list[str]]:
+        """Return two batches with every story, on whose first values the nodes have agreed."""
+        first, second = (list(map(self.store.keys.new, self._stories)) for _ in range(2))
+        self._create(first + second)
+        return first, second
+
+    def prepare_bulk(self, key_count: int) -> list[str]:
+        """Like `prepare`, for one batch of many short stories."""
+        stories = self.store.keys.select(BULK_STORIES) or [BULK_FILLER]
+        return self._create(list(map(self.store.keys.new, islice(cycle(stories), key_count))))
+
+    def prepare_stream(self) -> list[str]:
+        """Like `prepare`, for one batch that lasts through several faults, however few stories there are."""
+        return self._create(list(map(self.store.keys.new, islice(cycle(self._stories), 2 * len(STORIES)))))
+
+    def prepare_unusual(self) -> tuple[list[str], list[str]]:
+        """Like `prepare`, with those unusual keys and values that a node takes without a fault."""
+        first, second = unusual_batches(self.store, await_writers(self.store))
+        self._create(first + second)
+        return first, second
+
+    def prepare_keys(self, stories: Iterable[Story]) -> list[str]:
+        """Like `prepare`, for one batch with the selected ones of some stories. It sends no probe."""
+        keys = self.store.keys
+        batch = [keys.new(story, prefers=self._belongs_to_deposed) for story in keys.select(stories)]
+        return self._create(batch, self._accepting)
+
+    def changes_of(self, key: str, here: Node, there: Node) -> list[Change]:
+        """Return the changes of a key's story, for concurrent clients to send."""
+        keys = self.store.keys
+        story = keys.stories[key]
+        parts = ((self.accepting(here), story.here), (self.accepting(there), story.there))
+        return [
+            Change(node.name, key, value)
+            for node, actions in parts
+            for value in keys.new_values(key, actions)
+        ]
+
+    def _belongs_to_deposed(self, key: str) -> bool:
+        """Return False if a key is in another shard than that of the deposed leader, whose faults miss it."""
+        if self.deposed is None or not self.leadership.has_shards:
+            return True
+        return self.leadership.leader([self.deposed], key) is self.deposed
+
+    def _create(self, batch: list[str], accepting: Sequence[str] = ()) -> list[str]:
+        """Write the first values of a batch, wait until all nodes show them, and return the batch."""
+        keys = self.store.keys
+        existing = [key for key in batch if not keys.stories[key].is_new]
+        changes = [Change(self.creator, key, keys.first_values[key]) for key in existing]
+        make_changes(self.store, changes, accepting or self.await_writers())
+        await_changes(self.store)
+        return batch
+
+    # ---- requests ----
+
+    def play(self, batch: Sequence[str], here: Node, there: Node) -> None:
+        """Play stories through two nodes, or through others if these take no writes."""
+        self._player.play(batch, here.name, there.name)
+
+    def play_without_fault(self, batch: Sequence[str], here: Node, there: Node) -> None:
+        """Play stories to their end. No fault is active, so each change has to arrive sooner or later."""
+        self.play(batch, here, there)
+        if not self.finish_stories(self.store.patience_real_s):
+            self.store.verdict.observe(
+                Case.MISSED_ROUND, "some stories were cut short by slow replication; raise within_s="
+            )
+
+    @property
+    def waiting_count(self) -> int:
+        """The number of stories whose second parts wait for a change to arrive."""
+        return len(self._player.phase.waiting)
+
+    def finish_stories(self, within_real_s: float | None = None) -> bool:
+        """Play the second parts that wait for a change to arrive. Return whether all were played in time."""
+        within_real_s = within_real_s or self.real_s(ARRIVAL_WAIT)
+        return self.store.poll("changes to arrive", self._player.play_waiting_stories, within_real_s)
+
+    def read(self, batch: Sequence[str], *nodes: Node) -> None:
+        """Read keys as a client does. That proves what a node has, and may cause a repair."""
+        self.store.replicas.read(batch, [node.name for node in nodes])
+
+    def delete_all(self, node: Node) -> None:
+        """Delete all keys of the check."""
+        for key in self.store.keys.without_bulk():
+            self._player.send(node.name, key, [None])
+
+    def await_writers(self) -> list[str]:
+        """Wait until the nodes accept writes as they did in the preflight, and return those that do."""
+        self._player.begin_phase()
+        self._accepting = await_writers(self.store)
+        return list(self._accepting)
+
+    def accepting(self, preferred: Node) -> Node:
+        """Return a node that has accepted a write in `await_writers`, and if possible this one."""
+        name = preferred.name if preferred.name in self._accepting else self._accepting[0]
+        return self.store.parts.deployment.node(name)
+
+    def await_write(self, nodes: Sequence[Node], *, overlap: bool = True) -> Node | None:
+        """Inside `short_round`, return the first of some nodes to accept a write, or None after `within_s`.
+
+        Attempts that overlap find that node sooner, but several of them may succeed.
+        """
+        store = self.store
+        probe = WriteProbe(store, threads=self._probe_threads if overlap else None)
+        names = [node.name for node in nodes if node.name in store.writers]
+        name = probe.await_any(names, store.within_real_s, every_real_s=QUICK_POLL_REAL_S) if names else None
+        return store.parts.deployment.node(name) if name else None
+
+    # ---- time ----
+
+    @contextmanager
+    def during(self, fault: AbstractContextManager[object], moment: Moment) -> Iterator[None]:
+        """Run a block that plays stories inside a fault, and then do the rest of a long round.
+
+        1. Finish the stories that are waiting for a change to arrive.
+        2. Keep the fault until it has lasted `for_s` since the first acknowledged change.
+        3. Give the unavailable nodes another chance.
+        4. Look whether a value has crossed a partition, count the changes, and end the fault.
+        """
+        store, player = self.store, self._player
+        with fault:
+            began, earlier_count = monotonic(), store.history.operation_count
+            cuts = [cut for cut in self.cuts if cut.ended is None]
+            player.begin_phase()
+            yield
+            self.finish_stories()
+            store.run_for((player.phase.first_acknowledged_at or began) + store.for_real_s - monotonic())
+            # A node may accept writes only once it has noticed the fault, which is how a split brain begins.
+            # It is too late by now to agree on first values, or to wait for a change to arrive.
+            late_stories = [story for story in self._stories if story.is_new and not story.waits]
+            if player.retry_unavailable_nodes(late_stories):
+                self.wait(REPLICATION_ATTEMPT)
+            responsive = [node for node in self.nodes if not player.is_unavailable(node.name)]
+            look_across_partition(store, cuts, earlier_count, responsive)
+            self._count_changes_since(earlier_count)
+            store.moment = moment
+        store.note_end_of_fault(moment, began)
+        player.begin_phase()
+
+    @contextmanager
+    def short_round(self, moment: Moment) -> Iterator[None]:
+        """Run a block that starts and ends its own faults. No probe is pending after it."""
+        self._round_start = self.store.history.operation_count
+        self._player.begin_phase()
+        self.store.moment = moment
+        with ClientThreads(self.store) as self._probe_threads:
+            yield
+        self._probe_threads = None
+        self._count_changes_since(self._round_start)
+
+    def look_across(self, reader: Node) -> None:
+        """See whether a node shows what was written beyond the cut with which a short round has begun."""
+        look_across_partition(self.store, self.cuts, self._round_start, [reader])
+
+    def _count_changes_since(self, operation_count: int) -> None:
+        operations = self.store.history.operations_since(operation_count)
+        outcomes = [operation.outcome for operation in operations if operation.f != "read"]
+        self.store.verdict.result.sent += len(outcomes)
+        self.store.verdict.result.acknowledged += outcomes.count(Outcome.OK)
+
+    def wait(self, fraction: float) -> None:
+        """Let the nodes run for a fraction of `for_s`."""
+        self.store.run_for(self.real_s(fraction))
+
+    def real_s(self, fraction: float) -> float:
+        """Convert a fraction of `for_s` to wall-clock seconds."""
+        return fraction * self.store.for_real_s
+
+    def settle(self) -> None:
+        """Wait until all nodes are back, and agree on legal values."""
+        await_recovery(self.store, holds=False)
+
+    # ---- faults ----
+
+    def others(self, *nodes: Node) -> list[Node]:
+        """Return all other nodes of the cluster, including any that are not part of the store."""
+        return [node for node in self.store.parts.nodes if node not in nodes]
+
+    def separate(self, *nodes: Node, cut: str = "blackhole") -> ActiveCut:
+        """Partition some nodes from all others."""
+        return self.partition(nodes, self.others(*nodes), cut=cut)
+
+    def partition(self, *sides: Collection[Node], cut: str = "blackhole") -> ActiveCut:
+        """Cut the links between some sides. A node that is on no side keeps all of its links."""
+        return self._record(self.store.parts.faults.partition(sides, cut, _ALL_TRAFFIC))
+
+    def cut(self, source: Node, targets: Iterable[Node], cut: str) -> ActiveCut:
+        """Cut only the direction from one node to some others."""
+        faults, (target, *further) = self.store.parts.faults, targets
+        if not further:
+            return self._record(faults.cut(source, target, cut, _ALL_TRAFFIC))
+        edges = Grudge(tuple((source.name, other.name) for other in (target, *further)))
+        return self._record(faults.grudge(edges, cut, f"cut from {source.name}", _ALL_TRAFFIC))
+
+    def _record(self, cut: ActiveCut) -> ActiveCut:
+        cut.is_exempt = True  # The verdict accounts for a cut without traffic, in place of the test.
+        self.cuts.append(cut)
+        return cut
+
+    @contextmanager
+    def down(self, *nodes: Node, wipe: bool = False) -> Iterator[None]:
+        """Kill nodes when a block is entered, and start them after it. A cut instead begins when it is made.
+
+        The start does not wait until the nodes are ready, because they may need each other for that.
+        """
+        leadership = self.leadership
+        # An operator does not let the replicas copy a primary that has lost its data. The wipe tells the
+        # system so, which then promotes a replica.
+        wipe = wipe or (leadership.has_operator and not self.is_durable)
+        empties_primary = wipe and leadership.has_operator and leadership.leader(self.nodes) in nodes
+        for node in nodes:
+            if wipe:
+                self.wipe_audit.before_wipe(node)
+            node.kill()
+        yield
+        if empties_primary:
+            leadership.note_promotion("in place of an empty primary")
+        self.store.wiped += nodes if wipe else ()
+        for node in nodes:
+            self.store.replicas.clients[node.name].close()
+            node.injector.start_again(wipe=wipe)
+        self.store.restarted += nodes
+
+    def restart(self, *nodes: Node, wipe: bool = False) -> None:
+        """Kill and start nodes, and wait a while for them to become ready."""
+        with self.down(*nodes, wipe=wipe):
+            pass
+        self.await_ready(*nodes)
+
+    def await_ready(self, *nodes: Node, every_real_s: float = POLL_REAL_S) -> None:
+        """Give nodes `for_s` to become ready. A cut may prevent that, so only `settle` insists on it."""
+
+        def are_ready() -> bool:
+            calls = {node.name: node.lifecycle.outline_or_reason for node in nodes}
+            views = self.store.replicas.on_each(calls, "ready=").values()
+            return all(isinstance(view, View) and view.ready for view in views)
+
+        self.store.poll("the nodes to be ready", are_ready, self.store.for_real_s, every_real_s=every_real_s)
+
+    @contextmanager
+    def paused(self, node: Node) -> Iterator[None]:
+        """Pause a node during a block."""
+        node.pause()
+        try:
+            yield
+        finally:
+            node.resume()
