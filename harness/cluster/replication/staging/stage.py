@@ -152,7 +152,7 @@ class Stage:
     @property
     def waiting_count(self) -> int:
         """The number of stories whose second parts wait for a change to arrive."""
-        return len(self._player.phase.waiting)
+        return len(self._player.unfinished.waiting)
 
     def finish_stories(self, within_real_s: float | None = None) -> bool:
         """Play the second parts that wait for a change to arrive. Return whether all were played in time."""
@@ -166,7 +166,7 @@ class Stage:
     def delete_all(self, node: Node) -> None:
         """Delete all keys of the check."""
         for key in self.store.keys.without_bulk():
-            self._player.send(node.name, key, [None])
+            self._player.sender.send(node.name, key, [None])
 
     def await_writers(self) -> list[str]:
         """Wait until the nodes accept writes as they did in the preflight, and return those that do."""
@@ -208,13 +208,13 @@ class Stage:
             player.begin_phase()
             yield
             self.finish_stories()
-            store.run_for((player.phase.first_acknowledged_at or began) + store.for_real_s - monotonic())
+            store.run_for((player.sender.first_acknowledged_at or began) + store.for_real_s - monotonic())
             # A node may accept writes only once it has noticed the fault, which is how a split brain begins.
             # It is too late by now to agree on first values, or to wait for a change to arrive.
             late_stories = [story for story in self._stories if story.is_new and not story.waits]
             if player.retry_unavailable_nodes(late_stories):
                 self.wait(REPLICATION_ATTEMPT)
-            responsive = [node for node in self.nodes if not player.is_unavailable(node.name)]
+            responsive = [node for node in self.nodes if node.name not in player.sender.health.unavailable]
             look_across_partition(store, cuts, earlier_count, responsive)
             self._count_changes_since(earlier_count)
             store.moment = moment

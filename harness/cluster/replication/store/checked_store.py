@@ -101,6 +101,11 @@ class CheckedStore:
         return float(self.within_real_s * PATIENCE_GROWTH**self.attempt)
 
     @property
+    def running_writers(self) -> list[str]:
+        """The names of the writers that are neither down nor paused."""
+        return [name for name in self.writers if self.parts.deployment.node(name).is_running]
+
+    @property
     def system(self) -> Part | None:
         """The whole system to which all of its nodes belong, if there is one."""
         first, *others = {node.state.part for node in self.nodes}
