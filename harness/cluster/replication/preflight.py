@@ -16,6 +16,7 @@ from cutheal.harness.cluster.replication.judging.agreement import await_changes
 from cutheal.harness.cluster.replication.rules.stories import Story
 from cutheal.harness.cluster.replication.store.checked_store import CALL, CheckedStore
 from cutheal.harness.cluster.replication.store.leadership import Leadership
+from cutheal.harness.cluster.replication.store.looks import look_at
 from cutheal.harness.workload.workload import Indeterminate, Refused
 from cutheal.verdicts import Case
 
@@ -58,7 +59,7 @@ def _commit(connection: Any) -> None:
 
 def try_functions(store: CheckedStore, leadership: Leadership) -> None:
     """Write, read and delete without a fault, and learn which nodes accept writes. Raises ValueError."""
-    store.contents.begin_check()
+    store.contents.begin(look_at(store.nodes, store.replicas))
     written = _write_through_each_node(store)
     if not (store.do_all_accept_writes or store.do_followers_refuse):
         _note_refusals(store, list(written), leadership)

@@ -23,6 +23,7 @@ from cutheal.harness.cluster.replication.judging.failure import explain_broken_n
 from cutheal.harness.cluster.replication.judging.wipes import expecting_refusal
 from cutheal.harness.cluster.replication.preflight import set_up
 from cutheal.harness.cluster.replication.results import ReplicationResult, ResultBuilder
+from cutheal.harness.cluster.replication.rules.contents import Contents
 from cutheal.harness.cluster.replication.rules.keys import Keys
 from cutheal.harness.cluster.replication.rules.stories import LARGE_VALUES, LAST_DELETE
 from cutheal.harness.cluster.replication.scenarios import BY_NAME
@@ -36,7 +37,6 @@ from cutheal.harness.cluster.replication.store.checked_store import (
     CannotGoOn,
     CheckedStore,
 )
-from cutheal.harness.cluster.replication.store.contents import Contents
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
@@ -172,7 +172,8 @@ def _open(
                 writers=list(dict.fromkeys(node.name for node in choice.nodes)),
                 promises=promises,
                 replicas=replicas,
-                contents=Contents(nodes, replicas, keys, restless_after_real_s=for_real_s),
+                contents=Contents(keys),
+                restless_after_real_s=for_real_s,
                 history=cast("LiveHistory", recording.writer),
                 keys=keys,
                 for_real_s=for_real_s,

@@ -9,6 +9,7 @@ from cutheal.harness.checkers.history import Call
 from cutheal.harness.checkers.operation import frozen
 from cutheal.harness.cluster.checks.replicas import change_of
 from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
+from cutheal.harness.cluster.replication.store.looks import look_at
 from cutheal.harness.workload.workload import WorkloadStuck
 
 _REASON_CHARS_MAX = 120
@@ -36,7 +37,7 @@ def refused_samples(
     for writer in writers[1:]:  # A node that forwards writes shows only what replication has brought back.
         still_failing = _try_samples(store, writer, {name: samples[name] for name in failures})
         failures = {name: failure for name, failure in failures.items() if name in still_failing}
-    store.contents.ignore_present_differences()
+    store.contents.ignore_differences(look_at(store.nodes, store.replicas))
     return {name: excerpt(" ".join(failure.split()), _REASON_CHARS_MAX) for name, failure in failures.items()}
 
 

@@ -68,7 +68,7 @@ def await_recovery(store: CheckedStore, *, holds: bool = True, reads_bulk: bool 
     # A node that has restarted has to show its values again, or a later loss of data would excuse them.
     names = list(dict.fromkeys(node.name for node in restarted))
     keys = store.keys.stories if reads_bulk else store.keys.without_bulk()
-    with_values = [key for key in keys if store.keys.agreed_values.get(key) is not None]
+    with_values = [key for key in keys if store.agreed.values.get(key) is not None]
     on_restarted: Reads = dict.fromkeys(with_values if names else (), names)
     # A key that is in both plans is read everywhere, because the right side of `|` wins.
     _await_agreement(store, legal, lambda: on_restarted | _everywhere(store, _doubtful_keys(store)))
@@ -94,23 +94,23 @@ def await_final_agreement(store: CheckedStore) -> None:
 
 def _begin_wait(store: CheckedStore) -> LegalValues:
     """Begin a wait, and return the legal values. They are cached, because nothing changes a key meanwhile."""
-    store.contents.filter.begin_wait()
+    store.begin_wait()
     circumstances = Circumstances.of(store.history.snapshot())
     return cache(lambda key: ChangeOrder(store.history.subhistory(key), circumstances).legal_values())
 
 
 def _changed_keys(store: CheckedStore) -> list[str]:
     """Return the keys that have been sent a change since the nodes last agreed on them."""
-    keys = store.keys
-    return [key for key in keys.stories if store.history.change_counts[key] > keys.agreed_changes.get(key, 0)]
+    counts, agreed_counts = store.history.change_counts, store.agreed.change_counts
+    return [key for key in store.keys.stories if counts[key] > agreed_counts.get(key, 0)]
 
 
 def _doubtful_keys(store: CheckedStore) -> list[str]:
     """Return the keys that have been sent a change, or that a fault may have damaged."""
-    agreed, contents = store.keys.agreed_values, store.contents
+    agreed, contents = store.agreed.values, store.contents
     # The many keys of a backlog are too costly to read each time, unless the contents single some out.
     watched = agreed if contents.entries_by_key else filter(agreed.__contains__, store.keys.without_bulk())
-    unproved = [key for key in watched if not contents.is_proved_unchanged(key, agreed[key])]
+    unproved = [key for key in watched if not store.agreed.is_proved_unchanged(key, contents)]
     return [*_changed_keys(store), *unproved]
 
 
@@ -131,8 +131,8 @@ def _await_agreement(
 
     def have_agreed() -> bool:
         nonlocal pending
-        store.contents.refresh()
-        content_lines[:] = store.contents.differences() + store.contents.state_problems
+        store.refresh_contents()
+        content_lines[:] = store.contents.problems()
         if content_lines:
             last_seen[:] = content_lines
             return False
@@ -144,7 +144,7 @@ def _await_agreement(
 
     if not store.poll("the nodes to agree", have_agreed, store.within_real_s, last_seen):
         fail_unless_correct(store, content_lines)
-    store.agreed_at = monotonic()
+    store.agreed.at = monotonic()
 
 
 def _hold(store: CheckedStore, legal: LegalValues, *, is_final: bool) -> None:
@@ -160,7 +160,7 @@ def _hold(store: CheckedStore, legal: LegalValues, *, is_final: bool) -> None:
         return _everywhere(store, _doubtful_keys(store))
 
     def differ_again() -> bool:
-        store.contents.refresh()
+        store.refresh_contents()
         relapse[:] = store.contents.differences()
         if not relapse:
             unsettled = _read(store, legal, plan(), is_final=is_final)
@@ -178,7 +178,7 @@ def _hold(store: CheckedStore, legal: LegalValues, *, is_final: bool) -> None:
         )
         hold_real_s, has_relapsed = store.for_real_s, True
     # One missing response is no relapse, but a node must not pass the hold by staying silent.
-    if store.contents.state_problems:
+    if store.contents.last_look.state_problems:
         _await_agreement(store, legal, plan, is_final=is_final)
 
 
@@ -195,28 +195,26 @@ def _read(
             value = next(iter(shown.values()), None)
             # A read on only some nodes can confirm the agreed value, but cannot establish another.
             is_everywhere = len(nodes) == len(store.nodes)
-            expected = legal(key) if is_everywhere else [store.keys.agreed_values.get(key)]
+            expected = legal(key) if is_everywhere else [store.agreed.values.get(key)]
             if len(shown) < len(nodes) or not _is_right(shown, expected):
                 unsettled[key] = shown
                 continue
             value = _settled_value(store, key, value, is_final=is_final)
-            store.keys.agreed_values[key] = value
-            store.keys.agreed_changes[key] = store.history.change_counts[key]
-            store.contents.note_agreement(key, value)
+            store.agreed.note(key, value, store.history.change_counts[key], store.contents)
     return unsettled
 
 
 def _settled_value(store: CheckedStore, key: str, value: Value, *, is_final: bool) -> Value:
     """Return the legal value that the nodes agree on. It is a violation if nothing accounts for a new one."""
-    keys, count = store.keys, store.history.change_counts[key]
-    if keys.agreed_changes.get(key) != count or (earlier := keys.agreed_values[key]) == value:
+    agreed, count = store.agreed, store.history.change_counts[key]
+    if agreed.change_counts.get(key) != count or (earlier := agreed.values[key]) == value:
         return value
     changes = (operation for operation in store.history.subhistory(key) if operation.f != "read")
     # A change with an unknown outcome may take effect at any time, or show while a log is being replayed.
     if any(change.outcome is Outcome.INFO and value_written(change) == value for change in changes):
-        keys.displaced.add((key, count, earlier))
+        agreed.displaced.add((key, count, earlier))
         return value
-    if (key, count, value) in keys.displaced or _CHANGED in store.verdict.observed:
+    if (key, count, value) in agreed.displaced or _CHANGED in store.verdict.observed:
         return value
 
     def is_back() -> bool:
@@ -242,7 +240,7 @@ def _require_data(store: CheckedStore, legal: LegalValues) -> None:
         return  # The wait that follows reports lost writes, and names the setting.
     names = [node.name for node in store.nodes]
     expected = [key for key in store.keys.without_bulk() if None not in legal(key)]
-    store.contents.refresh()
+    store.refresh_contents()
     if not expected or store.contents.differences():
         return  # Some node has data, and reads must not repair the others.
 

@@ -114,7 +114,7 @@ def account_for_comparisons(store: CheckedStore) -> None:
             _some(contents.filter.uncompared),
         )
     _account_for_earlier_data(store)
-    deleted = [key for key, value in store.keys.agreed_values.items() if value is None]
+    deleted = [key for key, value in store.agreed.values.items() if value is None]
     if listed := [contents.entries_by_key[key] for key in deleted if key in contents.entries_by_key]:
         verdict.observe(
             Case.DETAIL,
@@ -145,7 +145,7 @@ def _account_for_earlier_data(store: CheckedStore) -> None:
             "to be replicated, leave it out of data=",
             _some(differing),
         )
-    vanished, altered = contents.damaged_entries()
+    vanished, altered = contents.earlier.damage_in(contents.last_look)
     if vanished:
         verdict.observe(
             Case.CHANGED_DATA,
@@ -166,7 +166,7 @@ def _account_for_earlier_data(store: CheckedStore) -> None:
 def _account_for_reads(store: CheckedStore) -> None:
     """Report the nodes whose reads may reach another node. Without `data=`, those were not compared."""
     replicas = store.replicas
-    sources = replicas.trace_reads(next(iter(store.keys.agreed_values)))
+    sources = replicas.trace_reads(next(iter(store.agreed.values)))
     reached_by_client = [sources[node] | client.nodes_used for node, client in replicas.clients.items()]
     all_reached = set[str]().union(*reached_by_client)
     if len(all_reached) == 1 and all(reached_by_client):

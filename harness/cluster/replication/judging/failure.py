@@ -209,10 +209,10 @@ def _primary_stays_empty(store: CheckedStore, history: History) -> Iterator[str]
     if len(store.writers) == 1 or not history.losses or history.losses[-1].node != name:
         return
     shown = []
-    for key, value in store.keys.agreed_values.items():
+    for key, value in store.agreed.values.items():
         subhistory = store.history.subhistory(key)
         is_unchanged = (
-            value is not None and store.history.change_counts[key] == store.keys.agreed_changes[key]
+            value is not None and store.history.change_counts[key] == store.agreed.change_counts[key]
         )
         if is_unchanged and subhistory[0].invoked_ns < history.losses[-1].time_ns:
             shown += [read.result for node, read in final_reads(subhistory).items() if node == name]

@@ -45,7 +45,7 @@ def await_catch_up(
         watched: A few of their keys. A read can repair a key, so the others are left to the next agreement.
         since: The CLOCK_MONOTONIC time from which the node has been able to catch up.
     """
-    store.contents.filter.begin_wait()
+    store.begin_wait()
     watch = _Watch(store, behind, source, watched)
 
     def has_caught_up_or_stalled() -> bool:
@@ -97,11 +97,11 @@ class _Watch:
 
     def _look_at_contents(self) -> bool:
         contents = self._store.contents
-        contents.refresh()
+        self._store.refresh_contents()
         differences = contents.differences()
-        self.content_lines = differences + contents.state_problems
+        self.content_lines = contents.problems()
         # A node that is not ready is not compared, so its differences are missing from the count.
-        if contents.state_problems or len(differences) >= self._fewest_differences:
+        if contents.last_look.state_problems or len(differences) >= self._fewest_differences:
             return False
         self._fewest_differences = len(differences)
         return True

@@ -35,11 +35,11 @@ NO_SUSPECTS = Suspects(())
 
 def find_stuck(store: CheckedStore, history: History) -> Suspects:
     """Return the nodes that have stopped replicating, as their reads or their own contents show."""
-    if not (store.agreed_at and history.faults):  # Replication that has never worked is not stuck.
+    if not (store.agreed.at and history.faults):  # Replication that has never worked is not stuck.
         return NO_SUSPECTS
-    agreed_ns = history.pace.on_nodes(round(store.agreed_at * 1e9))
+    agreed_ns = history.pace.on_nodes(round(store.agreed.at * 1e9))
     since_ns = max([agreed_ns, *(fault.until_ns or 0 for fault in history.faults)])
-    names = stuck_nodes(history, since_ns) or store.contents.unchanged_nodes()
+    names = stuck_nodes(history, since_ns) or store.contents.nodes_left_behind()
     if not names:
         return NO_SUSPECTS
     subject = f"{join_words(names)} {'has' if len(names) == 1 else 'have'}"
@@ -73,7 +73,7 @@ def _telling_lines(store: CheckedStore, node: Node) -> list[RepeatedLine]:
     Lines that seem harmless are quoted only if there is no new warning.
     """
     ends = (fault.ended for fault in store.parts.faults.injected if fault.ended)
-    since_ns = round(max([store.agreed_at, *ends]) * 1e9)
+    since_ns = round(max([store.agreed.at, *ends]) * 1e9)
     since = Mark(max(node.log.size_at(since_ns), node.state.log_start.offset_bytes))
     recent = repeated_lines(node.log, since, LINES_QUOTED)
     first_fault = node.state.first_fault_mark(store.began)

@@ -97,7 +97,7 @@ class WipeAudit:
     def after_isolated_start(self, node: Node, keys: Sequence[str]) -> None:
         """Read an earlier key on a wiped node that has had no contact with any other node since its start."""
         store = self._store
-        with_values = [key for key in keys if store.keys.agreed_values.get(key) is not None]
+        with_values = [key for key in keys if store.agreed.values.get(key) is not None]
         for key, shown in store.replicas.read(with_values[:1], [node.name]).items():
             if shown.get(node.name) is not None and not store.replicas.do_clients_roam:
                 store.verdict.observe(

@@ -188,10 +188,10 @@ class _Victim:
     def _has_caught_up_on(self, key: str) -> bool:
         """Return whether the node shows another value for a key than before its cut."""
         kind, shown = self._store.replicas.read_key(self._node.name, key)
-        keys = self._store.keys
-        if kind is not Kind.OK or shown == keys.agreed_values.get(key):
+        if kind is not Kind.OK or shown == self._store.agreed.values.get(key):
             return False
-        return shown is not None or DELETE in keys.stories[key].here  # A node may empty itself at first.
+        # A node may empty itself at first.
+        return shown is not None or DELETE in self._store.keys.stories[key].here
 
 
 @contextmanager

@@ -25,6 +25,8 @@ from cutheal.harness.cluster.replication.judging.changes import await_writers, m
 from cutheal.harness.cluster.replication.judging.failure import explain_broken_node
 from cutheal.harness.cluster.replication.judging.moments import Event
 from cutheal.harness.cluster.replication.judging.rejoin import await_return
+from cutheal.harness.cluster.replication.rules.agreed import Agreed
+from cutheal.harness.cluster.replication.rules.contents import Contents
 from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.store.checked_store import CannotGoOn, CheckedStore
 from cutheal.harness.cluster.waiting.waits import NodeDied
@@ -102,7 +104,7 @@ def _try_point(
                     f"{point.mapped_file} is mapped, and the failure was: {headline}",
                 )
             return evidence
-        agreed = trial.keys.agreed_values
+        agreed = trial.agreed.values
         trial_keys += [key for key in agreed if agreed[key] is not None and key not in store.keys.stories]
     return None
 
@@ -169,16 +171,18 @@ def _rewound(store: CheckedStore, point: CrashPoint) -> Iterator[CheckedStore]:
     history = cast("LiveHistory", recording.writer)
     crash = "all nodes lose power" if point.power_loss else "all nodes crash"
     history.copy_until(store.history, round(point.time * 1e9), crash)
-    keys = store.keys.without_agreements()
+    keys = store.keys.fork()
+    contents = Contents(keys)
+    contents.filter.ignored = set(store.contents.filter.ignored)
     with recording, closing(store.replicas.with_writer(history)) as replicas:
         yield replace(
             store,
             history=history,
             replicas=replicas,
             keys=keys,
-            contents=store.contents.with_keys(keys, replicas),
+            contents=contents,
             moment=(Event.POWER_LOST if point.power_loss else Event.CRASHED).of(_describe(point)),
-            agreed_at=0.0,
+            agreed=Agreed(),
             restarted=[],
         )
     recording._discard()  # noqa: SLF001 - a test's own recordings are always kept

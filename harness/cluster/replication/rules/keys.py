@@ -1,7 +1,7 @@
 """Names the keys and values of one check, and remembers which story each key belongs to."""
 
 import re
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from copy import copy
 from itertools import count, islice
 from typing import NamedTuple
@@ -52,18 +52,13 @@ class Keys:
         """The value of each such key before its story. A story that begins without one may restore it too."""
         self.skipped: dict[str, str] = {}
         """For a key whose story was not played to its end, a sentence that says so."""
-        self.agreed_values: dict[str, Hashable] = {}
-        """The value of each key when the nodes last agreed on it."""
-        self.agreed_changes: dict[str, int] = {}
-        """How many changes each of those keys had had by then."""
-        self.displaced: set[tuple[str, int, Hashable]] = set()
-        """Each agreed value that a change with an unknown outcome has replaced, with its key and count."""
         self._series = series
         self._key_numbers, self._value_numbers = count(1), count(1)
         self._names: dict[str, str] = {}
         """The name of each key by its number. That of "delete-1-7:a:b" is "delete-1-7"."""
         self._checked: dict[str, str] = {}
         """The whole key of each name. The keys of `new_unchecked` are missing here."""
+        self._key_of_entry: dict[str, str | None] = {}
         self._number_pattern = re.compile(rf"-{series}-(\d+)")
 
     def new(
@@ -89,12 +84,10 @@ class Keys:
         self.stories[key] = story
         return key
 
-    def without_agreements(self) -> "Keys":
-        """Return a copy in which the nodes have agreed on nothing. Its new keys are not checked here."""
+    def fork(self) -> "Keys":
+        """Return a copy whose new keys are not checked here, and still differ from those of the original."""
         other = copy(self)
-        other.stories, other.first_values = dict(self.stories), dict(self.first_values)
-        other.skipped, other.agreed_values, other.agreed_changes = {}, {}, {}
-        other.displaced = set()
+        other.stories, other.first_values, other.skipped = dict(self.stories), dict(self.first_values), {}
         return other
 
     def new_unchecked(self, suffix: str) -> str:
@@ -133,10 +126,16 @@ class Keys:
         bulk = {*LOAD_STORIES, *BULK_STORIES, *STREAM_STORIES, *TWO_NODE_RACES, *ONE_NODE_RACES}
         return [key for key, story in self.stories.items() if story not in bulk]
 
-    def named_in(self, text: str) -> str | None:
-        """Return the key that a text contains, as in `/items/delete-1-7`, unless it has several or none."""
-        names = set(self._names_in(text))
-        return self._checked.get(names.pop()) if len(names) == 1 else None
+    def key_of_entry(self, entry: str) -> str | None:
+        """Return the key that an entry is named after, like `/items/delete-1-7`, if it has exactly one."""
+        if entry not in self._key_of_entry:
+            names = set(self._names_in(entry))
+            self._key_of_entry[entry] = self._checked.get(names.pop()) if len(names) == 1 else None
+        return self._key_of_entry[entry]
+
+    def disown(self, entries: Iterable[str]) -> None:
+        """Record that some entries are older than the check, and belong to no key, whatever their names."""
+        self._key_of_entry = dict.fromkeys(entries)
 
     def are_only_trials_in(self, text: str) -> bool:
         """Return whether a text contains a key of `new_unchecked`, and no other."""

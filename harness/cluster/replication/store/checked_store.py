@@ -16,8 +16,10 @@ from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.progress import Progress
 from cutheal.harness.cluster.replication.judging.moments import Moment
 from cutheal.harness.cluster.replication.results import ResultBuilder
+from cutheal.harness.cluster.replication.rules.agreed import Agreed
+from cutheal.harness.cluster.replication.rules.contents import Contents
 from cutheal.harness.cluster.replication.rules.keys import Keys
-from cutheal.harness.cluster.replication.store.contents import Contents
+from cutheal.harness.cluster.replication.store.looks import look_at
 from cutheal.harness.programs.part import Part
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -74,14 +76,14 @@ class CheckedStore:
     for_real_s: float
     within_real_s: float
     election_real_s: float
+    restless_after_real_s: float
     verdict: ResultBuilder
     progress: Progress
     refills: bool | None
     arguments: Sequence[str]
 
     began: float = field(default_factory=monotonic)
-    agreed_at: float = 0.0
-    """The CLOCK_MONOTONIC time at which the nodes last agreed on all keys, or 0 if they never have."""
+    agreed: Agreed = field(default_factory=Agreed)
     moment: Moment = field(default_factory=Moment)
     """What has happened last."""
     do_all_accept_writes: bool = True
@@ -115,6 +117,14 @@ class CheckedStore:
     def do_followers_refuse(self) -> bool:
         """Whether its system declares that only the leader accepts writes."""
         return bool(self.choice.declared and self.system and not self.system.any_node_takes_writes)
+
+    def refresh_contents(self) -> None:
+        """Read the contents of all nodes."""
+        self.contents.observe(look_at(self.nodes, self.replicas))
+
+    def begin_wait(self) -> None:
+        """Start a new wait, because the check has changed keys or injected a fault."""
+        self.contents.filter.begin_wait(restless_from=monotonic() + self.restless_after_real_s)
 
     def poll(
         self,
