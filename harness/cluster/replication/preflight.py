@@ -11,12 +11,13 @@ from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.checkers.operation import frozen
 from cutheal.harness.cluster.checks.replicas import change_of
 from cutheal.harness.cluster.checks.store_choice import Connect
+from cutheal.harness.cluster.replication.clients.store_client import StoreClient
 from cutheal.harness.cluster.replication.clients.write_probe import WriteProbe
 from cutheal.harness.cluster.replication.judging.agreement import await_changes
+from cutheal.harness.cluster.replication.judging.check import Check
 from cutheal.harness.cluster.replication.rules.stories import Story
-from cutheal.harness.cluster.replication.store.checked_store import CALL, CheckedStore
+from cutheal.harness.cluster.replication.store.checked_store import CALL
 from cutheal.harness.cluster.replication.store.leadership import Leadership
-from cutheal.harness.cluster.replication.store.looks import look_at
 from cutheal.harness.workload.workload import Indeterminate, Refused
 from cutheal.verdicts import Case
 
@@ -31,9 +32,9 @@ _REMEDIES = {
 }
 
 
-def set_up(store: CheckedStore, setup: Callable[..., object], connect: Connect | None) -> None:
+def set_up(check: Check, setup: Callable[..., object], connect: Connect | None) -> None:
     """Call the store's `setup` on the first node that takes it. The keys are not known yet."""
-    replicas, errors = store.replicas, []
+    replicas, errors = check.client.replicas, []
 
     def is_done_on(node: str) -> bool:
         usual = replicas.clients[node]
@@ -47,7 +48,7 @@ def set_up(store: CheckedStore, setup: Callable[..., object], connect: Connect |
             return False
         return True
 
-    if not store.poll("setup=", lambda: any(map(is_done_on, store.writers)), store.within_real_s):
+    if not check.timing.poll("setup=", lambda: any(map(is_done_on, check.store.writers))):
         raise _mistake("setup= has failed on every node", errors[-1])
 
 
@@ -57,81 +58,79 @@ def _commit(connection: Any) -> None:
         connection.commit()
 
 
-def try_functions(store: CheckedStore, leadership: Leadership) -> None:
+def try_functions(check: Check, leadership: Leadership) -> None:
     """Write, read and delete without a fault, and learn which nodes accept writes. Raises ValueError."""
-    store.contents.begin(look_at(store.nodes, store.replicas))
-    written = _write_through_each_node(store)
-    if not (store.do_all_accept_writes or store.do_followers_refuse):
-        _note_refusals(store, list(written), leadership)
+    check.contents.begin(check.look())
+    written = _write_through_each_node(check)
+    if not (check.course.do_all_accept_writes or check.store.do_followers_refuse):
+        _note_refusals(check, list(written), leadership)
     node, key = next(iter(written.items()))
-    _read_back(store, node, key)
+    _read_back(check.client, node, key)
 
-    unused = store.keys.new(Story("first-delete", is_new=True))
-    if (found := _perform_with_retries(store, node, Call(f="read", key=unused))) is not None:
+    unused = check.client.keys.new(Story("first-delete", is_new=True))
+    if (found := _perform_with_retries(check.client, node, Call(f="read", key=unused))) is not None:
         raise _mistake(f"the unused key {unused!r} reads as {found!r}; return None for a missing key")
-    _perform_with_retries(store, node, change_of(unused, store.keys.first_values[unused]))
-    await_changes(store)
-    _perform_with_retries(store, node, change_of(unused, None))
-    await_changes(store)
+    _perform_with_retries(check.client, node, change_of(unused, check.client.keys.first_values[unused]))
+    await_changes(check)
+    _perform_with_retries(check.client, node, change_of(unused, None))
+    await_changes(check)
 
 
-def _write_through_each_node(store: CheckedStore) -> dict[str, str]:
+def _write_through_each_node(check: Check) -> dict[str, str]:
     """Find out which nodes accept writes, and return the key that each of those has accepted."""
-    probe = WriteProbe(store)
-    probe.await_all(store.for_real_s, is_one_enough=store.do_followers_refuse)
+    probe, writers, timing = WriteProbe(check.client), check.store.writers, check.timing
+    probe.await_all(writers, timing.for_real_s, is_one_enough=check.store.do_followers_refuse)
     # Nodes that are still looking for each other give no definite refusal, unlike a wrong route.
     if not probe.accepted and Kind.INFO in probe.last_outcomes.values():
-        probe.await_all(store.within_real_s, is_one_enough=True)
-        probe.await_all(0, is_one_enough=False)  # Those that were tried first may have been just too early.
+        probe.await_all(writers, timing.within_real_s, is_one_enough=True)
+        probe.await_all(writers, 0, is_one_enough=False)  # The first ones may have been tried just too early.
     if not probe.accepted:
-        error = store.replicas.errors[store.writers[0]]
+        error = check.client.replicas.errors[writers[0]]
         raise _mistake(f"no node takes a write without any fault; {_REMEDIES['write']}", error)
-    store.do_all_accept_writes = not probe.refusing
+    check.course.do_all_accept_writes = not probe.refusing
     return probe.accepted
 
 
-def _note_refusals(store: CheckedStore, accepting: list[str], leadership: Leadership) -> None:
+def _note_refusals(check: Check, accepting: list[str], leadership: Leadership) -> None:
     """Name the writers that refuse without a fault, unless they follow a known leader."""
     # For followers, the advice to pass `nodes=` would keep a failover from being tested.
-    leader = leadership.leader(store.nodes)
+    leader = leadership.leader(check.store.nodes)
     if leader is None or accepting != [leader.name]:
-        refusing = [name for name in store.writers if name not in accepting]
-        store.verdict.observe(
+        refusing = [name for name in check.store.writers if name not in accepting]
+        check.verdict.observe(
             Case.DETAIL,
             f"{join_words(refusing)} took no write even without a fault; if that never changes, pass "
             f"nodes={accepting!r}, and if the nodes elect a leader, give their program leader=",
         )
 
 
-def _read_back(store: CheckedStore, node: str, key: str) -> None:
+def _read_back(client: StoreClient, node: str, key: str) -> None:
     """Raise ValueError unless a node returns the value that it has accepted, if only after a while."""
     read = Call(f="read", key=key)
-    store.poll(
-        "a write to show", lambda: _perform_with_retries(store, node, read) is not None, store.within_real_s
-    )
+    client.timing.poll("a write to show", lambda: _perform_with_retries(client, node, read) is not None)
     # An earlier attempt with an unknown outcome may have taken effect too.
-    sent = [write.value for write in store.history.subhistory(key) if write.f == "write"]
-    if (found := _perform_with_retries(store, node, read)) not in sent:
-        written, read_back = describe_value(store.keys.first_values[key]), describe_value(frozen(found))
+    sent = [write.value for write in client.history.subhistory(key) if write.f == "write"]
+    if (found := _perform_with_retries(client, node, read)) not in sent:
+        written, read_back = describe_value(client.keys.first_values[key]), describe_value(frozen(found))
         raise _mistake(
             f"{node} took the write of {written} to {key!r} without any fault, but a read returns "
             f"{read_back}; the route or read= has to return the value as it was written"
         )
 
 
-def _perform_with_retries(store: CheckedStore, node: str, call: Call) -> object:
+def _perform_with_retries(client: StoreClient, node: str, call: Call) -> object:
     """Return the result of an operation. Raises ValueError if it keeps failing for `for_s`."""
     results: list[Any] = []
 
     def succeeds() -> bool:
         nonlocal call
         if results and call.f == "write":
-            call = change_of(call.key, store.keys.renewed(call.key, str(call.value)))
-        kind, result = store.replicas.perform(node, call)
+            call = change_of(call.key, client.keys.renewed(call.key, str(call.value)))
+        kind, result = client.replicas.perform(node, call)
         results.append(result)
         return kind is Kind.OK
 
-    if not store.poll(f"a {call.f} on {node}", succeeds, store.for_real_s) and not succeeds():
+    if not client.timing.poll(f"a {call.f} on {node}", succeeds, client.timing.for_real_s) and not succeeds():
         raise _mistake(f"a {call.f} fails without any fault; {_REMEDIES[call.f]}", results[-1])
     return results[-1]
 

@@ -3,14 +3,14 @@
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import cast
 
-from cutheal.clock import monotonic
 from cutheal.excerpt import join_words
 from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.model_registry import EVENTUAL
 from cutheal.harness.cluster.checks.recording import Recording
-from cutheal.harness.cluster.checks.replicas import Replicas, why_not_whole
+from cutheal.harness.cluster.checks.replicas import Replicas, poll_until, why_not_whole
 from cutheal.harness.cluster.checks.store_choice import Connect, StoreArguments, StoreChoice, choose_store
 from cutheal.harness.cluster.crash_points.node_restarts import require_own_disks
 from cutheal.harness.cluster.crash_points.selection import WHOLE, PointSelection
@@ -19,10 +19,12 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.progress import Progress
 from cutheal.harness.cluster.replication.clients.large_values import LargeValueClient
+from cutheal.harness.cluster.replication.clients.store_client import StoreClient
+from cutheal.harness.cluster.replication.judging.check import Check
 from cutheal.harness.cluster.replication.judging.failure import explain_broken_node
 from cutheal.harness.cluster.replication.judging.wipes import expecting_refusal
 from cutheal.harness.cluster.replication.preflight import set_up
-from cutheal.harness.cluster.replication.results import ReplicationResult, ResultBuilder
+from cutheal.harness.cluster.replication.results import CannotGoOn, ReplicationResult, ResultBuilder
 from cutheal.harness.cluster.replication.rules.contents import Contents
 from cutheal.harness.cluster.replication.rules.keys import Keys
 from cutheal.harness.cluster.replication.rules.stories import LARGE_VALUES, LAST_DELETE
@@ -30,13 +32,8 @@ from cutheal.harness.cluster.replication.scenarios import BY_NAME
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
 from cutheal.harness.cluster.replication.staging.stage import BACKLOG_KEYS, Stage
 from cutheal.harness.cluster.replication.steps import run_check
-from cutheal.harness.cluster.replication.store.checked_store import (
-    CALL,
-    FOR_NODE_S,
-    WITHIN_NODE_S,
-    CannotGoOn,
-    CheckedStore,
-)
+from cutheal.harness.cluster.replication.store.checked_store import CALL, CheckedStore
+from cutheal.harness.cluster.replication.timing import Timing
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
@@ -47,6 +44,10 @@ from cutheal.verdicts import Case
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 MIN_NODES = 3
+
+FOR_NODE_S = 3.0
+WITHIN_NODE_S = 30.0
+"""The defaults of `for_s` and `within_s`, in seconds on the nodes' own clocks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,8 +81,8 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
     points = PointSelection(plan.budget_real_s, plan.part)
     verdict = ResultBuilder(plan.scenario)
     choice = _choose_store(parts, plan)
-    with outside_hosts(), _open(parts, plan, choice, verdict) as store:
-        stage = Stage(store, points, plan.backlog_keys)
+    with outside_hosts(), _open(parts, plan, choice, verdict) as check:
+        stage = Stage(check, points, plan.backlog_keys)
         if reason := _why_not_applicable(stage, plan.scenario):
             verdict.observe(Case.NOT_APPLICABLE, reason)
         else:
@@ -97,12 +98,12 @@ def _run(stage: Stage, name: str) -> None:
     if scenario.records_disks:
         require_own_disks(store.parts, f"{CALL}({name!r})")
     if setup := store.choice.functions.get("setup"):
-        set_up(store, setup, store.choice.setup_connect)
+        set_up(stage.check, setup, store.choice.setup_connect)
     try:
-        with suppress(CannotGoOn), expecting_refusal(store):
+        with suppress(CannotGoOn), expecting_refusal(store, stage.course, stage.verdict):
             run_check(stage, scenario)
     except NodeDied as error:
-        explain_broken_node(store, error)
+        explain_broken_node(stage.check, error)
         raise
 
 
@@ -136,7 +137,7 @@ def _why_not_applicable(stage: Stage, name: str) -> str | None:
         return "the store is not durable, so it promises nothing after a crash of all nodes"
     if scenario.needs_successor and len(store.writers) == 1:
         return f"{store.writers[0]} can have no successor, because no other node takes writes"
-    if not store.keys.select((*scenario.stories, LAST_DELETE)):
+    if not stage.keys.select((*scenario.stories, LAST_DELETE)):
         return "stories= selects no story that this scenario plays under the store's promises"
     return stage.leadership.why_no_failover() if scenario.needs_successor else None
 
@@ -144,47 +145,32 @@ def _why_not_applicable(stage: Stage, name: str) -> str | None:
 @contextmanager
 def _open(
     parts: ClusterParts, plan: ReplicationPlan, choice: StoreChoice, verdict: ResultBuilder
-) -> Iterator[CheckedStore]:
+) -> Iterator[Check]:
     """Create the history and the clients for a block, and pass the verdict to the summary however it ends."""
-    nodes = choice.replicas(parts.deployment)
-    promises = choice.promises(parts.deployment, plan.conflicts, plan.durable)
-    if BY_NAME[plan.scenario].skews and promises.conflicts == "latest":
-        promises = replace(promises, conflicts="any")  # With a wrong clock, no store knows which is later.
-    selected = selected_names(plan.stories, promises.conflicts)
-    for_real_s = _real_s(parts, "for_s", plan.for_s, FOR_NODE_S)
-    within_real_s = _real_s(parts, "within_s", plan.within_s, WITHIN_NODE_S)
-    election_real_s = _real_s(parts, "within_s", plan.within_s, ELECTION_WITHIN_S)
-    _require_fit(parts, plan.scenario, nodes)
+    store = _describe_store(parts, plan, choice)
+    selected = selected_names(plan.stories, store.promises.conflicts)
+    timing = Timing(
+        usual_for_real_s=_real_s(parts, "for_s", plan.for_s, FOR_NODE_S),
+        within_real_s=_real_s(parts, "within_s", plan.within_s, WITHIN_NODE_S),
+        election_real_s=_real_s(parts, "within_s", plan.within_s, ELECTION_WITHIN_S),
+        speed=parts.deployment.speed,
+        time_scale=parts.time_scale,
+        poll_until=partial(poll_until, parts),
+        progress=Progress(plan.scenario, store.nodes[0].state.on_progress),
+    )
+    _require_fit(parts, plan.scenario, store.nodes)
 
     parts.keys.replication_checks += 1
     keys = Keys(parts.keys.replication_checks, selected)
-    recording = Recording(parts, EVENTUAL, promises, writer_type=LiveHistory)
+    recording = Recording(parts, EVENTUAL, store.promises, writer_type=LiveHistory)
     client_type = LargeValueClient if LARGE_VALUES in BY_NAME[plan.scenario].stories else FunctionClient
     client_for = choice.factory(parts, plan.no_answer, client_type)
-    replicas = Replicas(nodes, client_for, recording.writer, in_parallel=_are_our_own(plan, choice, nodes))
-    began, has_raised = monotonic(), True
+    replicas = Replicas(store.nodes, client_for, recording.writer, in_parallel=_are_our_own(plan, store))
+    client = StoreClient(replicas, cast("LiveHistory", recording.writer), keys, timing)
+    has_raised = True
     try:
         with recording, closing(replicas):
-            yield CheckedStore(
-                parts=parts,
-                choice=choice,
-                nodes=nodes,
-                writers=list(dict.fromkeys(node.name for node in choice.nodes)),
-                promises=promises,
-                replicas=replicas,
-                contents=Contents(keys),
-                restless_after_real_s=for_real_s,
-                history=cast("LiveHistory", recording.writer),
-                keys=keys,
-                for_real_s=for_real_s,
-                within_real_s=within_real_s,
-                election_real_s=election_real_s,
-                verdict=verdict,
-                progress=Progress(plan.scenario, nodes[0].state.on_progress),
-                # A system states with `ruled_out` which wipes it does not allow.
-                refills=True if choice.declared and plan.refills is None else plan.refills,
-                arguments=_describe_arguments(plan),
-            )
+            yield Check(store, timing, client, verdict, Contents(keys))
         has_raised = False
     except AssertionError as error:
         # A wait for a node, or a function of the test, names no problem.
@@ -195,7 +181,23 @@ def _open(
         parts.observations.extend(verdict.conclude(has_raised=has_raised))
         parts.replication_rows.append(verdict.row)
         if verdict.result.verdict != "not applicable":
-            parts.checked_at = began
+            parts.checked_at = timing.began
+
+
+def _describe_store(parts: ClusterParts, plan: ReplicationPlan, choice: StoreChoice) -> CheckedStore:
+    promises = choice.promises(parts.deployment, plan.conflicts, plan.durable)
+    if BY_NAME[plan.scenario].skews and promises.conflicts == "latest":
+        promises = replace(promises, conflicts="any")  # With a wrong clock, no store knows which is later.
+    return CheckedStore(
+        parts=parts,
+        choice=choice,
+        nodes=tuple(choice.replicas(parts.deployment)),
+        writers=tuple(dict.fromkeys(node.name for node in choice.nodes)),
+        promises=promises,
+        # A system states with `ruled_out` which wipes it does not allow.
+        refills=True if choice.declared and plan.refills is None else plan.refills,
+        arguments=_describe_arguments(plan),
+    )
 
 
 def _require_fit(parts: ClusterParts, scenario: str, nodes: Sequence[Node]) -> None:
@@ -215,14 +217,14 @@ def _require_fit(parts: ClusterParts, scenario: str, nodes: Sequence[Node]) -> N
         raise Unsupported(f"{obstacle}; call cluster.restore() first", call=CALL)
 
 
-def _are_our_own(plan: ReplicationPlan, choice: StoreChoice, nodes: Sequence[Node]) -> bool:
+def _are_our_own(plan: ReplicationPlan, store: CheckedStore) -> bool:
     """Return whether no code of the test takes part in a call, so that calls cannot share any state."""
 
     def is_ours(value: object) -> bool:
         return str(getattr(getattr(value, "func", value), "__module__", "")).startswith("cutheal.harness.")
 
-    connects = [getattr(node.program.connect, "function", node.program.connect) for node in nodes]
-    return plan.connect is None and all(map(is_ours, [*choice.functions.values(), *connects]))
+    connects = [getattr(node.program.connect, "function", node.program.connect) for node in store.nodes]
+    return plan.connect is None and all(map(is_ours, [*store.choice.functions.values(), *connects]))
 
 
 def _describe_arguments(plan: ReplicationPlan) -> list[str]:

@@ -5,6 +5,10 @@ from dataclasses import dataclass, field
 from cutheal.verdicts import Case, Observation, Rating, decide
 
 
+class CannotGoOn(Exception):
+    """Ends a check early, for a gap that it has observed."""
+
+
 @dataclass(slots=True)
 class ReplicationResult:
     """The verdict of one call of `cluster.check_replication`, and how much it has tested.

@@ -21,6 +21,7 @@ from cutheal.harness.cluster.replication.rounds import (
     long_partition,
 )
 from cutheal.harness.cluster.replication.rounds.crash_points import crash_points
+from cutheal.harness.cluster.replication.rounds.unusual_data import UNUSUAL_STORIES, unusual_data
 from cutheal.harness.cluster.replication.rules.stories import (
     BULK_STORIES,
     FAILOVER_STORIES,
@@ -36,7 +37,6 @@ from cutheal.harness.cluster.replication.rules.stories import (
     Story,
 )
 from cutheal.harness.cluster.replication.staging.stage import REPLICATION_ATTEMPT, Round, Stage
-from cutheal.harness.cluster.replication.staging.unusual_data import UNUSUAL_STORIES
 from cutheal.harness.programs.protocol import Capability
 from cutheal.verdicts import Case
 
@@ -120,10 +120,10 @@ def _late_messages(stage: Stage, a: Node, b: Node, c: Node) -> None:
         # If `a` leads, every change may have to pass through it. Otherwise at least one has to arrive.
         is_possible = a is stage.follower
         if not stage.finish_stories() and is_possible and stage.waiting_count == waiting_count:
-            stage.finish_stories(stage.store.within_real_s)
+            stage.finish_stories(stage.timing.within_real_s)
         if stage.waiting_count:
             is_missed = is_possible and stage.waiting_count == waiting_count
-            stage.store.verdict.observe(
+            stage.verdict.observe(
                 Case.MISSED_ROUND if is_missed else Case.DETAIL,
                 f"{stage.waiting_count} of {waiting_count} changes did not pass between {b.name} and "
                 f"{c.name} in time to be overtaken; raise for_s=",
@@ -172,7 +172,7 @@ def _flapping(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
     This finds a write that is lost between a snapshot and the stream of changes that follows it.
     """
     batch = stage.prepare_stream()
-    with stage.during(streaming(stage.store, batch), Event.FLAPPED.of(a)):
+    with stage.during(streaming(stage.store, stage.client, stage.verdict, batch), Event.FLAPPED.of(a)):
         for cut in ("reset", "blackhole", "hold"):
             stage.wait(FLAP_GAP)
             with stage.separate(a, cut=cut):
@@ -213,7 +213,7 @@ def _empty_node(stage: Stage, a: Node, b: Node, c: Node) -> None:
     stage.settle()
     with stage.during(stage.down(a, wipe=True), Event.DOWN.of(a)):
         stage.play(first, b, c)
-    stage.store.moment = Event.EMPTIED.of(a)
+    stage.course.moment = Event.EMPTIED.of(a)
     stage.settle()
     stage.await_writers()
     stage.play_without_fault(second, a, b)
@@ -226,13 +226,13 @@ def _empty_node_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """
     first, second = stage.prepare()
     if stage.store.promises.conflicts == "avoid":  # To change a key that the node has lost is a conflict.
-        first = [key for key in first if stage.store.keys.stories[key].is_new]
+        first = [key for key in first if stage.keys.stories[key].is_new]
     with stage.during(stage.separate(a), Event.CUT_OFF.of(a)):
         stage.restart(a, wipe=True)
-        stage.wipe_audit.after_isolated_start(a, second)
+        stage.wipe_audit.after_isolated_start(a, stage.check.agreed.with_values(second))
         stage.play(first, a, b)
         stage.play(second, b, c)
-    stage.store.moment = Event.EMPTIED_IN_PARTITION.of(a)
+    stage.course.moment = Event.EMPTIED_IN_PARTITION.of(a)
 
 
 def _empty_node_meets_stale_node(stage: Stage, a: Node, b: Node, c: Node) -> None:
@@ -255,7 +255,7 @@ def _empty_node_meets_stale_node(stage: Stage, a: Node, b: Node, c: Node) -> Non
             next_cut.enter_context(stage.separate(a, c))
         # The first cut has now healed, and `a` has then started. Only `next_cut` is still active.
         stage.wait(STALE_CONTACT)
-    stage.store.moment = Event.EMPTIED_NEAR_STALE_NODE.of(a, c)
+    stage.course.moment = Event.EMPTIED_NEAR_STALE_NODE.of(a, c)
 
 
 def _backlog(stage: Stage, a: Node, b: Node, _c: Node) -> None:
@@ -275,14 +275,6 @@ def _everything_deleted(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     stage.settle()
     with stage.during(stage.separate(a), Event.CUT_OFF_FROM_DELETES.of(a)):
         stage.delete_all(b)
-
-
-def _unusual_data(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """Cut `a` off, and change unusual keys and values. This finds a repair that uses another encoding."""
-    first, second = stage.prepare_unusual()
-    with stage.during(stage.separate(a), Event.CUT_OFF.of(a)):
-        stage.play(first, a, b)
-        stage.play(second, b, a)
 
 
 class Scenario(NamedTuple):
@@ -336,7 +328,7 @@ _SHORT_BY_NAME = {
     "empty_node_meets_stale_node": Scenario(_empty_node_meets_stale_node, _CUTS + RESTARTS, wipes=True),
     "backlog": Scenario(_backlog, _CUTS, STORIES + BULK_STORIES),
     "everything_deleted": Scenario(_everything_deleted, _CUTS),
-    "unusual_data": Scenario(_unusual_data, _CUTS, UNUSUAL_STORIES),
+    "unusual_data": Scenario(unusual_data, _CUTS, UNUSUAL_STORIES),
     "failover": Scenario(
         failover.ROUNDS, _CUTS + RESTARTS, FAILOVER_STORIES, deposes=True, needs_successor=True
     ),

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Iterable
 from difflib import get_close_matches
 
+from cutheal.harness.cluster.replication.rounds.unusual_data import KEY_SUFFIXES, VALUES
 from cutheal.harness.cluster.replication.rules.stories import LAST_DELETE
 from cutheal.harness.cluster.replication.scenarios import BY_NAME
-from cutheal.harness.cluster.replication.staging.unusual_data import KEY_SUFFIXES, VALUES
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

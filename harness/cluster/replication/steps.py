@@ -21,7 +21,6 @@ from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import LAST_DELETE
 from cutheal.harness.cluster.replication.scenarios import BY_NAME, RESTARTS, Scenario
 from cutheal.harness.cluster.replication.staging.stage import Round, Stage
-from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
 from cutheal.harness.cluster.replication.store.data_files import has_data_files
 from cutheal.verdicts import Case
 
@@ -36,56 +35,54 @@ QUIET_FACTOR = 4
 
 def run_check(stage: Stage, scenario: Scenario) -> None:
     """Run all steps. Damage can stay hidden until the next write or the next start, hence the last three."""
-    store = stage.store
 
-    store.progress.step = "step 1 of 5, the preflight"
-    try_functions(store, stage.leadership)
-    if stage.is_durable and _can_restart(store) and not any(map(has_data_files, store.nodes)):
+    stage.timing.progress.step = "step 1 of 5, the preflight"
+    try_functions(stage.check, stage.leadership)
+    if stage.is_durable and _can_restart(stage) and not any(map(has_data_files, stage.nodes)):
         _restart_all(stage)  # This shows at once whether the store is durable after all.
 
-    store.progress.step = "step 2 of 5, the scenario"
+    stage.timing.progress.step = "step 2 of 5, the scenario"
     if scenario.wipes:
         stage.wipe_audit.begin()
-    with _measuring_faults(store):
+    with _measuring_faults(stage):
         if callable(scenario.run):
             _play_twice(stage, scenario, scenario.run)
         else:
             _play_short_rounds(stage, scenario, scenario.run)
-    store.verdict.has_scenario_passed = True
+    stage.verdict.has_scenario_passed = True
 
-    store.progress.step = "step 3 of 5, further writes"
+    stage.timing.progress.step = "step 3 of 5, further writes"
     # Each group has keys of every story. The fourth keeps what the scenario has left.
-    first_group, second_group, third_group, _ = _deal_keys(store, group_count=4)
+    first_group, second_group, third_group, _ = _deal_keys(stage, group_count=4)
     _change_further(stage, rewritten=first_group, deleted=second_group)
     _end_with_deletes(stage)
 
-    store.progress.step = "step 4 of 5, the restart"
+    stage.timing.progress.step = "step 4 of 5, the restart"
     _restart_all(stage)
 
-    store.progress.step = "step 5 of 5, the last writes"
+    stage.timing.progress.step = "step 5 of 5, the last writes"
     _change_further(stage, rewritten=third_group, deleted=first_group)
-    await_final_agreement(store)
-    account_for_comparisons(store)
+    await_final_agreement(stage.check)
+    account_for_comparisons(stage.check)
 
 
 # ---- step 2 ----
 
 
 @contextmanager
-def _measuring_faults(store: CheckedStore) -> Iterator[None]:
+def _measuring_faults(stage: Stage) -> Iterator[None]:
     """Give the verdict the duration of the longest fault of a block, however the block ends."""
-    earlier_count = len(store.history.snapshot().faults)
+    earlier_count = len(stage.client.history.snapshot().faults)
     try:
         yield
     finally:
-        history = store.history.snapshot()
+        history = stage.client.history.snapshot()
         if longest_real_s := longest_fault_real_s(history.faults[earlier_count:], history.pace):
-            store.verdict.longest_fault = store.format_duration(longest_real_s)
+            stage.verdict.longest_fault = stage.timing.format_duration(longest_real_s)
 
 
 def _play_twice(stage: Stage, scenario: Scenario, run: Round) -> None:
     """Single out an ordinary node, and then the leader. Some bugs need a second round on the same nodes."""
-    store = stage.store
     _, *others = _leader_first(stage)
     stage.follower = others[-1]
     _play_round(stage, run, target=others[-1], creator=others[-1])
@@ -93,15 +90,15 @@ def _play_twice(stage: Stage, scenario: Scenario, run: Round) -> None:
 
     leader, *others = _leader_first(stage)
     empties_target = scenario.wipes or (scenario.kills and not stage.is_durable)
-    if empties_target and store.is_only_writer(leader):
-        _note_never_emptied(store, leader)
+    if empties_target and stage.store.is_only_writer(leader):
+        _note_never_emptied(stage, leader)
         _play_round(stage, run, target=others[0], creator=others[0])
     else:
         _play_round(stage, run, target=leader, creator=others[0])
     if _have_cuts_met_nothing(stage):
         _look_for_traffic(stage, scenario, run)
     else:
-        account_for_cuts(store, [stage.cuts[:first_cut_count], stage.cuts[first_cut_count:]])
+        account_for_cuts(stage.verdict, [stage.cuts[:first_cut_count], stage.cuts[first_cut_count:]])
 
 
 def _have_cuts_met_nothing(stage: Stage) -> bool:
@@ -110,41 +107,39 @@ def _have_cuts_met_nothing(stage: Stage) -> bool:
 
 def _look_for_traffic(stage: Stage, scenario: Scenario, run: Round) -> None:
     """Play a longer round for nodes that seldom talk. If only replies are missing, there are none to lose."""
-    store = stage.store
-    usual_real_s = store.for_real_s
-    store.for_real_s *= QUIET_FACTOR
+    stage.timing.retry.stretch = QUIET_FACTOR
     *_, target = _leader_first(stage)
     _play_round(stage, run, target=target, creator=target)
-    store.for_real_s = usual_real_s
+    stage.timing.retry.stretch = 1
     if scenario.needs_replies and _have_cuts_met_nothing(stage):
         partition = BY_NAME["partition"].run
         assert callable(partition), "it has one long round"
         _play_round(stage, partition, target=target, creator=target)
         if stage.cuts[-1].had_no_effect is False:
             reason = "the nodes' connections carry data in only one direction, so there is no reply to lose"
-            store.verdict.observe(Case.NOT_APPLICABLE, reason)
+            stage.verdict.observe(Case.NOT_APPLICABLE, reason)
             return
-    account_for_cuts(store, [stage.cuts])
+    account_for_cuts(stage.verdict, [stage.cuts])
 
 
-def _until_reached(store: CheckedStore, play: Callable[[], None], attempts: int = ATTEMPTS) -> None:
+def _until_reached(stage: Stage, play: Callable[[], None], attempts: int = ATTEMPTS) -> None:
     """Play a round, and again with more patience if it has missed its moment. Only the last miss counts."""
-    observed = store.verdict.observed
+    observed = stage.verdict.observed
     earlier = set(observed)
     for attempt in range(attempts):
-        store.attempt = attempt
+        stage.timing.retry.attempt = attempt
         play()
         misses = [text for text in observed.keys() - earlier if observed[text].case is Case.MISSED_ROUND]
         if not misses or attempt == attempts - 1:
             break
         for text in misses:
             del observed[text]
-    store.attempt = 0
+    stage.timing.retry.attempt = 0
 
 
 def _play_round(stage: Stage, run: Round, *, target: Node, creator: Node) -> None:
     """Play a long round with `target` as its node `a`, and wait until the nodes have recovered."""
-    store, verdict = stage.store, stage.store.verdict
+    verdict = stage.verdict
     acknowledged_before = verdict.result.acknowledged
     stage.creator = creator.name
 
@@ -152,34 +147,33 @@ def _play_round(stage: Stage, run: Round, *, target: Node, creator: Node) -> Non
         # `b` and `c` are the leader, unless that is the target, and its replicas.
         b, c, *_ = (node for node in _leader_first(stage, replicas_last=False) if node is not target)
         run(stage, target, b, c)
-        await_recovery(store)
+        await_recovery(stage.check)
 
-    _until_reached(store, play)
+    _until_reached(stage, play)
     if verdict.result.acknowledged == acknowledged_before:  # Nodes without a quorum rightly refuse.
         verdict.observe(Case.DETAIL, f"no write was acknowledged during the fault of {target.name}")
 
 
 def _play_short_rounds(stage: Stage, scenario: Scenario, rounds: Sequence[Round]) -> None:
     """Play each round, and check the store at once, because the next round could repair its damage."""
-    store = stage.store
 
     def play(run: Round, turn: Node | None) -> None:
-        if store.attempt:
+        if stage.timing.retry.attempt:
             stage.await_writers()
         # `a` is the node whose turn it is, or else the leader. `c` is a replica of the leader.
         a, b, *_, c = sorted(_leader_first(stage), key=lambda node: node is not turn)
         if a.name not in stage.leadership.irreplaceable:
             stage.creator, stage.deposed = a.name, a if scenario.deposes else None
             run(stage, a, b, c)
-            await_recovery(store, holds=False)
+            await_recovery(stage.check, holds=False)
 
     for number, run in enumerate(rounds):
         stage.await_writers()  # A leader may just be taking over.
         for turn in _turns(stage, number) if scenario.deposes else [None]:
             # The round with crash points takes minutes, and repeats only its load.
-            _until_reached(store, partial(play, run, turn), 1 if scenario.records_disks else ATTEMPTS)
-    await_recovery(store)
-    account_for_cuts(store, [stage.cuts])
+            _until_reached(stage, partial(play, run, turn), 1 if scenario.records_disks else ATTEMPTS)
+    await_recovery(stage.check)
+    account_for_cuts(stage.verdict, [stage.cuts])
 
 
 def _turns(stage: Stage, round_number: int) -> Sequence[Node | None]:
@@ -192,9 +186,8 @@ def _turns(stage: Stage, round_number: int) -> Sequence[Node | None]:
         return [None]
     writers = [node for node in stage.nodes if node.name in stage.store.writers]
     system = stage.store.system
-    has_shown_no_leader = (
-        round_number > 0 and not stage.leadership.has_seen_election
-    )  # The first round has tried all.
+    # The first round has tried all writers.
+    has_shown_no_leader = round_number > 0 and not stage.leadership.has_seen_election
     has_no_leader = has_shown_no_leader or (system is not None and not system.voters)
     return [writers[round_number % len(writers)]] if has_no_leader else writers
 
@@ -204,41 +197,39 @@ def _leader_first(stage: Stage, *, replicas_last: bool = True) -> list[Node]:
 
     In a store with shards, the leader's own replicas come right after it, or last.
     """
-    store = stage.store
-    leader = stage.leadership.leader(store.nodes) if len(store.writers) > 1 else None
+    leader = stage.leadership.leader(stage.nodes) if len(stage.store.writers) > 1 else None
     shard = stage.leadership.shard_of(leader)
 
     def rank(node: Node) -> tuple[bool, ...]:
         is_deferred = (node in shard) if replicas_last else (node not in shard)
-        return node is not leader, is_deferred, node.name not in store.writers  # False sorts first.
+        return node is not leader, is_deferred, node.name not in stage.store.writers  # False sorts first.
 
-    return sorted(store.nodes, key=rank)
+    return sorted(stage.nodes, key=rank)
 
 
 # ---- steps 3 and 5 ----
 
 
-def _deal_keys(store: CheckedStore, group_count: int) -> list[list[str]]:
+def _deal_keys(stage: Stage, group_count: int) -> list[list[str]]:
     """Divide the keys into groups, so that the keys of each story are spread over them."""
-    by_story = sorted(store.keys.without_bulk(), key=lambda key: store.keys.stories[key].name)
+    by_story = sorted(stage.keys.without_bulk(), key=lambda key: stage.keys.stories[key].name)
     return [by_story[start::group_count] for start in range(group_count)]
 
 
 def _change_further(stage: Stage, *, rewritten: Sequence[str], deleted: Sequence[str]) -> None:
     """Give some keys new values and delete others, through one writer after another."""
-    store = stage.store
-    store.moment = store.moment._replace(has_further_writes=True)
-    accepting, writers = stage.await_writers(), cycle(store.writers)
-    writes = [Change(next(writers), key, store.keys.new_value()) for key in rewritten]
-    deletes = [Change(_losing_node(store, key) or next(writers), key, None) for key in deleted]
-    make_changes(store, writes + deletes, accepting)
+    stage.course.moment = stage.course.moment._replace(has_further_writes=True)
+    accepting, writers = stage.await_writers(), cycle(stage.store.writers)
+    writes = [Change(next(writers), key, stage.keys.new_value()) for key in rewritten]
+    deletes = [Change(_losing_node(stage, key) or next(writers), key, None) for key in deleted]
+    make_changes(stage.check, writes + deletes, accepting)
 
 
-def _losing_node(store: CheckedStore, key: str) -> str | None:
+def _losing_node(stage: Stage, key: str) -> str | None:
     """Return the node whose write has lost a conflict. Its delete has to remove both values."""
-    if not store.keys.stories[key].is_conflict:
+    if not stage.keys.stories[key].is_conflict:
         return None
-    subhistory = store.history.subhistory(key)
+    subhistory = stage.client.history.subhistory(key)
     winners = [read.result for read in successful(subhistory, "read")[-1:]]
     losers = [write.node for write in successful(subhistory, "write") if write.value not in winners]
     return losers[-1] if losers else None
@@ -250,35 +241,32 @@ def _end_with_deletes(stage: Stage) -> None:
     The restart then finds a store that saves a delete only along with the next write, or that rebuilds its
     counter of changes from the values that it has.
     """
-    store = stage.store
-    keys = {
-        node: store.keys.new(story) for node in store.writers for story in store.keys.select([LAST_DELETE])
-    }
-    accepting = store.writers if store.do_all_accept_writes else stage.await_writers()
-    writes = [Change(node, key, store.keys.first_values[key]) for node, key in keys.items()]
+    stories = stage.keys.select([LAST_DELETE])
+    keys = {node: stage.keys.new(story) for node in stage.store.writers for story in stories}
+    accepting = stage.store.writers if stage.course.do_all_accept_writes else stage.await_writers()
+    writes = [Change(node, key, stage.keys.first_values[key]) for node, key in keys.items()]
     for changes in (writes, [write._replace(value=None) for write in writes]):
-        make_changes(store, changes, accepting)
-        await_changes(store)
+        make_changes(stage.check, changes, accepting)
+        await_changes(stage.check)
 
 
 # ---- step 4 ----
 
 
-def _can_restart(store: CheckedStore) -> bool:
-    return all(set(RESTARTS) <= node.program.capabilities for node in store.nodes)
+def _can_restart(stage: Stage) -> bool:
+    return all(set(RESTARTS) <= node.program.capabilities for node in stage.nodes)
 
 
 def _restart_all(stage: Stage) -> None:
     """Kill and start all nodes at once or, if they keep no data, one after the other."""
-    store = stage.store
-    if not _can_restart(store):
-        store.verdict.observe(
+    if not _can_restart(stage):
+        stage.verdict.observe(
             Case.DETAIL, "the nodes were not restarted, because their program does not allow it"
         )
     elif stage.is_durable:
-        stage.restart(*store.nodes)
-        store.moment = Event.RESTARTED.of("all nodes")
-        await_recovery(store)
+        stage.restart(*stage.nodes)
+        stage.course.moment = Event.RESTARTED.of("all nodes")
+        await_recovery(stage.check)
         stage.wipe_audit.after_restart_of_all()
     else:
         _restart_in_turn(stage)
@@ -286,13 +274,12 @@ def _restart_all(stage: Stage) -> None:
 
 def _restart_in_turn(stage: Stage) -> None:
     """Restart the nodes of a store in memory, and let each refill itself before the next one is killed."""
-    store = stage.store
     nodes = _refillable_nodes(stage)
     for node in reversed(nodes):
         stage.restart(node)
-        store.moment = Event.RESTARTED.of(node)
+        stage.course.moment = Event.RESTARTED.of(node)
         # One node has to show even a backlog's keys again, or the last restart would excuse their loss.
-        await_recovery(store, holds=False, reads_bulk=node is nodes[-1])
+        await_recovery(stage.check, holds=False, reads_bulk=node is nodes[-1])
 
 
 def _refillable_nodes(stage: Stage) -> list[Node]:
@@ -301,16 +288,16 @@ def _refillable_nodes(stage: Stage) -> list[Node]:
     A primary is left out. Its replicas would copy its emptiness, which would fail every scenario, and not
     only those that are about an empty node.
     """
-    store, leadership = stage.store, stage.leadership
-    if store.do_followers_refuse and (leader := leadership.leader(store.nodes)):
-        store.verdict.observe(
+    leadership = stage.leadership
+    if stage.store.do_followers_refuse and (leader := leadership.leader(stage.nodes)):
+        stage.verdict.observe(
             Case.DETAIL, "only replicas were restarted at the end, because the store is not durable"
         )
         return [node for node in leadership.shard_of(leader) if node is not leader]
-    for node in filter(store.is_only_writer, store.nodes):
-        _note_never_emptied(store, node)
-    return [node for node in store.nodes if not store.is_only_writer(node)]
+    for node in filter(stage.store.is_only_writer, stage.nodes):
+        _note_never_emptied(stage, node)
+    return [node for node in stage.nodes if not stage.store.is_only_writer(node)]
 
 
-def _note_never_emptied(store: CheckedStore, node: Node) -> None:
-    store.verdict.observe(Case.DETAIL, f"{node.name} was never emptied, because no other node takes writes")
+def _note_never_emptied(stage: Stage, node: Node) -> None:
+    stage.verdict.observe(Case.DETAIL, f"{node.name} was never emptied, because no other node takes writes")

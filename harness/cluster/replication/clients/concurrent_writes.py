@@ -1,16 +1,17 @@
-"""The three patterns in which concurrent clients change keys: in lockstep, independently, and as a stream."""
+"""Clients that change keys in lockstep, or as a stream. `ClientThreads.send` starts an independent one."""
 
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import chain, cycle
 
 from cutheal.clock import monotonic
 from cutheal.harness.checkers.history import Kind
-from cutheal.harness.cluster.checks.replicas import Replicas
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
 from cutheal.harness.cluster.replication.clients.player import Player
+from cutheal.harness.cluster.replication.clients.store_client import StoreClient
+from cutheal.harness.cluster.replication.results import ResultBuilder
 from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import STREAM_STORIES
 from cutheal.harness.cluster.replication.rules.writer_health import TIMEOUT_AFTER
@@ -22,16 +23,18 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 Row = Sequence[Change | None]
 """The changes of one instant, one for each client. A client with None sends nothing in this row."""
 
-BACKOFF = 1 / 100
-"""An independent client waits this fraction of `for_s` after an error, or it would use up its changes."""
-
 STREAMED_STORIES_PER_FAULT = 150
 """All clients of a stream together play so many stories in `for_s`."""
 
 
 @contextmanager
 def in_lockstep(
-    store: CheckedStore, rows: Sequence[Row], *, pause_real_s: float = 0.0, ends_with_block: bool = False
+    client: StoreClient,
+    verdict: ResultBuilder,
+    rows: Sequence[Row],
+    *,
+    pause_real_s: float = 0.0,
+    ends_with_block: bool = False,
 ) -> Iterator[None]:
     """Send the changes of each row at the same instant, which is what exposes a race inside a node.
 
@@ -39,7 +42,8 @@ def in_lockstep(
     because every later row would wait for that timeout too.
 
     Args:
-        store: The store.
+        client: That of the test's thread.
+        verdict: It gets a gap if the rows take too long.
         rows: Each is sent when all responses to the one before have come.
         pause_real_s: The time between two rows.
         ends_with_block: Whether the rows that are left at the end of the block are dropped.
@@ -49,12 +53,12 @@ def in_lockstep(
     barrier = threading.Barrier(client_count or 1, action=has_begun.set)
     timed_out: set[str] = set()
 
-    def send_column(column: int, replicas: Replicas) -> None:
+    def send_column(column: int, own: StoreClient) -> None:
         try:
             for row in rows:
                 barrier.wait()
                 change = row[column] if column < len(row) else None
-                if change and change.node not in timed_out and _times_out(store, replicas, change):
+                if change and change.node not in timed_out and _times_out(own, change):
                     timed_out.add(change.node)
                 if threads.stopping.wait(pause_real_s):
                     barrier.abort()
@@ -66,61 +70,41 @@ def in_lockstep(
         finally:
             has_begun.set()
 
-    with ClientThreads(store) as threads:
+    with ClientThreads(client) as threads:
         for column in range(client_count):
             threads.start(partial(send_column, column))
         if client_count:
-            has_begun.wait(store.within_real_s)
+            has_begun.wait(client.timing.within_real_s)
         yield
-        if not ends_with_block and not threads.await_end(store.patience_real_s):
-            store.verdict.observe(
+        if not ends_with_block and not threads.await_end(client.timing.patience_real_s):
+            verdict.observe(
                 Case.MISSED_ROUND, "writes were too slow to send all concurrent changes; raise within_s="
             )
 
 
-def _times_out(store: CheckedStore, replicas: Replicas, change: Change) -> bool:
+def _times_out(client: StoreClient, change: Change) -> bool:
     """Send a change, and return whether it has failed after a long wait."""
     began = monotonic()
-    kind, _ = replicas.change(*change)
-    return kind is not Kind.OK and monotonic() - began > TIMEOUT_AFTER * store.for_real_s
-
-
-def send_in_lockstep(store: CheckedStore, rows: Sequence[Row], *, pause_real_s: float = 0.0) -> None:
-    """Send rows as `in_lockstep` does, and return when the last has had its responses."""
-    with in_lockstep(store, rows, pause_real_s=pause_real_s):
-        pass
-
-
-def start_client(threads: ClientThreads, changes: Iterable[Change], *, pause_real_s: float = 0.0) -> None:
-    """Start a client that waits for no other, and goes on after errors, so that its node stays busy.
-
-    It sends at least its first change. Once the threads are stopping, it drops the others.
-    """
-    backoff_real_s = max(pause_real_s, BACKOFF * threads.store.for_real_s)
-
-    def send(replicas: Replicas) -> None:
-        for change in changes:
-            kind, _ = replicas.change(*change)
-            if threads.stopping.wait(pause_real_s if kind is Kind.OK else backoff_real_s):
-                return
-
-    threads.start(send)
+    kind, _ = client.replicas.change(*change)
+    return kind is not Kind.OK and monotonic() - began > TIMEOUT_AFTER * client.timing.for_real_s
 
 
 @contextmanager
-def streaming(store: CheckedStore, prepared: Sequence[str]) -> Iterator[None]:
+def streaming(
+    store: CheckedStore, client: StoreClient, verdict: ResultBuilder, prepared: Sequence[str]
+) -> Iterator[None]:
     """Play stories on every writer during a block, in which the test's thread injects and heals faults.
 
     Each writer has one client. That alternates between its share of the prepared keys and new keys, and goes
     on with new keys alone.
     """
     writers = store.writers
-    pause_real_s = store.for_real_s / STREAMED_STORIES_PER_FAULT * len(writers)
+    pause_real_s = client.timing.for_real_s / STREAMED_STORIES_PER_FAULT * len(writers)
 
-    def stream(number: int, replicas: Replicas) -> None:
-        player = Player(store, replicas)
+    def stream(number: int, own: StoreClient) -> None:
+        player = Player(store, own, verdict)
         here, there = writers[number], writers[(number + 1) % len(writers)]
-        fresh = map(store.keys.new, cycle(store.keys.select(STREAM_STORIES) or STREAM_STORIES[:1]))
+        fresh = map(client.keys.new, cycle(client.keys.select(STREAM_STORIES) or STREAM_STORIES[:1]))
         alternating = chain.from_iterable(zip(prepared[number :: len(writers)], fresh, strict=False))
         for key in chain(alternating, fresh):
             player.begin_phase()  # The faults come and go, so no node stays marked as unavailable.
@@ -129,7 +113,7 @@ def streaming(store: CheckedStore, prepared: Sequence[str]) -> Iterator[None]:
             if threads.stopping.wait(pause_real_s):
                 return
 
-    with ClientThreads(store) as threads:
+    with ClientThreads(client) as threads:
         for number in range(len(writers)):
             threads.start(partial(stream, number))
         yield

@@ -9,10 +9,10 @@ from cutheal.excerpt import LINE_CHARS_MAX, excerpt
 from cutheal.harness.checkers.operation import Outcome
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
-from cutheal.harness.cluster.replication.clients.concurrent_writes import start_client
+from cutheal.harness.cluster.replication.clients.store_client import StoreClient
+from cutheal.harness.cluster.replication.results import ResultBuilder
 from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import Story
-from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
 from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -53,33 +53,33 @@ class SentLoad(NamedTuple):
     errors: Counter[str]
 
 
-def new_load_keys(store: CheckedStore, story: Story, keys_per_client: int) -> LoadKeys:
+def new_load_keys(client: StoreClient, story: Story, keys_per_client: int) -> LoadKeys:
     """Return unused keys for each client."""
-    return [[store.keys.new(story) for _ in range(keys_per_client)] for _ in range(CLIENTS)]
+    return [[client.keys.new(story) for _ in range(keys_per_client)] for _ in range(CLIENTS)]
 
 
-def small_changes(store: CheckedStore, writer: Node, keys: Sequence[str]) -> Iterator[Change]:
+def small_changes(client: StoreClient, writer: Node, keys: Sequence[str]) -> Iterator[Change]:
     """Yield changes of some keys in turn, without end. Once each has a value, some of them are deletes."""
     for number, key in enumerate(cycle(keys), 1):
         is_delete = number % DELETE_EVERY == 0 and number > len(keys)
-        yield Change(writer.name, key, None if is_delete else store.keys.new_value())
+        yield Change(writer.name, key, None if is_delete else client.keys.new_value())
 
 
-def send_small_changes(store: CheckedStore, writer: Node, keys: LoadKeys, count: int) -> SentLoad:
+def send_small_changes(client: StoreClient, writer: Node, keys: LoadKeys, count: int) -> SentLoad:
     """Send a node so many of the `small_changes`."""
-    return send_load(store, writer, [small_changes(store, writer, own_keys) for own_keys in keys], count)
+    return send_load(client, writer, [small_changes(client, writer, own_keys) for own_keys in keys], count)
 
 
-def send_load(store: CheckedStore, writer: Node, clients: Sequence[Iterable[Change]], count: int) -> SentLoad:
+def send_load(client: StoreClient, writer: Node, clients: Sequence[Iterable[Change]], count: int) -> SentLoad:
     """Send so many changes, in equal shares from several clients, as far as the time allows."""
-    earlier_count, share = store.history.operation_count, -(-count // len(clients))
+    earlier_count, share = client.history.operation_count, -(-count // len(clients))
     planned, acknowledged, errors = share * len(clients), 0, Counter[str]()
     for _ in range(ATTEMPTS):
-        with ClientThreads(store) as threads:
+        with ClientThreads(client) as threads:
             for changes in clients:
-                start_client(threads, islice(changes, -(-(planned - acknowledged) // len(clients))))
-            threads.await_end(TIME_FACTOR * store.within_real_s, is_long_as_a_rule=True)
-        sent = store.history.operations_since(earlier_count)
+                threads.send(islice(changes, -(-(planned - acknowledged) // len(clients))))
+            threads.await_end(TIME_FACTOR * client.timing.within_real_s, is_long_as_a_rule=True)
+        sent = client.history.operations_since(earlier_count)
         errors = Counter(str(change.error) for change in sent if change.outcome is not Outcome.OK)
         acknowledged = len(sent) - errors.total()
         if acknowledged >= ENOUGH_FRACTION * planned:
@@ -87,7 +87,7 @@ def send_load(store: CheckedStore, writer: Node, clients: Sequence[Iterable[Chan
     return SentLoad(writer, planned, acknowledged, errors)
 
 
-def note_if_too_small(store: CheckedStore, load: SentLoad, problem: str, noun: str = "changes") -> None:
+def note_if_too_small(verdict: ResultBuilder, load: SentLoad, problem: str, noun: str = "changes") -> None:
     """Observe a gap if too little of a load was acknowledged, for errors or for lack of time."""
     if load.acknowledged >= ENOUGH_FRACTION * load.planned:
         return
@@ -96,6 +96,6 @@ def note_if_too_small(store: CheckedStore, load: SentLoad, problem: str, noun: s
     if load.errors.total() > unsent_count:
         [(error, _)] = load.errors.most_common(1)
         quote = excerpt(error, LINE_CHARS_MAX)
-        store.verdict.observe(Case.MISSED_ROUND, problem, f"{evidence}, and mostly failed with {quote}")
+        verdict.observe(Case.MISSED_ROUND, problem, f"{evidence}, and mostly failed with {quote}")
     else:
-        store.verdict.observe(Case.MISSED_ROUND, f"{problem}; raise within_s=", evidence)
+        verdict.observe(Case.MISSED_ROUND, f"{problem}; raise within_s=", evidence)

@@ -5,9 +5,10 @@ from functools import partial
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import pluralize
-from cutheal.harness.cluster.checks.replicas import Replicas
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
 from cutheal.harness.cluster.replication.clients.sender import Sender
+from cutheal.harness.cluster.replication.clients.store_client import StoreClient
+from cutheal.harness.cluster.replication.results import ResultBuilder
 from cutheal.harness.cluster.replication.rules.sharding import SHARDED, USUAL, Tactics, seems_sharded
 from cutheal.harness.cluster.replication.rules.stories import Story
 from cutheal.harness.cluster.replication.rules.unfinished_stories import UnfinishedStories
@@ -20,33 +21,36 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 class Player:
     """Plays stories from one thread. A *phase* is the time since a fault last began or ended."""
 
-    def __init__(self, store: CheckedStore, replicas: Replicas, tactics: Tactics = USUAL) -> None:
+    def __init__(
+        self, store: CheckedStore, client: StoreClient, verdict: ResultBuilder, tactics: Tactics = USUAL
+    ) -> None:
         self._store = store
-        self._keys = store.keys
-        self._replicas = replicas
-        self.sender = Sender(store, replicas, tactics)
+        self._keys = client.keys
+        self._client = client
+        self._verdict = verdict
+        self.sender = Sender(store, client, tactics)
         self.unfinished = UnfinishedStories(self._keys)
         self._partners: dict[str, str] = {}
         """For each node that was named in `play` during this phase, the other node of that call."""
 
     def begin_phase(self) -> None:
         """Give all nodes a new chance, and drop the unfinished stories. The tactics stay as they are."""
-        self.sender = Sender(self._store, self._replicas, self.sender.tactics)
+        self.sender = Sender(self._store, self._client, self.sender.tactics)
         self.unfinished = UnfinishedStories(self._keys)
         self._partners = {}
 
     def play(self, keys: Sequence[str], here: str, there: str) -> None:
         """Play the stories of some keys, and skip those that do not fit into `within_s`."""
         self._partners |= {here: there, there: here}
-        deadline = monotonic() + self._store.patience_real_s
+        deadline = monotonic() + self._client.timing.patience_real_s
         for played, key in enumerate(keys):
-            if self.sender.tactics.thread_count > 1 and self._replicas.can_call_in_parallel:
+            if self.sender.tactics.thread_count > 1 and self._client.replicas.can_call_in_parallel:
                 self._play_in_threads(keys[played:], here, there)
                 return
             if monotonic() > deadline:
                 self._skip_for_lack_of_time(keys[played:])
                 return
-            self._store.progress.report_step()
+            self._client.timing.progress.report_step()
             if self.sender.await_writer(here):  # Its probe may find that a failed node accepts again.
                 self._look_for_shards(there)
             self._play_story(key, here, there)
@@ -96,7 +100,7 @@ class Player:
     def _skip_for_lack_of_time(self, keys: Sequence[str]) -> None:
         self._keys.skipped |= dict.fromkeys(keys, "The story was skipped for lack of time.")
         text = f"writes were too slow to play the stories of {pluralize(len(keys), 'key')}; raise within_s="
-        self._store.verdict.observe(self.sender.tactics.lack_of_time, text)
+        self._verdict.observe(self.sender.tactics.lack_of_time, text)
 
     def _look_for_shards(self, there: str) -> None:
         """Play a failed story again if that can show that the store is sharded, and then change tactics."""
@@ -115,12 +119,12 @@ class Player:
         tactics = self.sender.tactics
         players: list[Player] = []
 
-        def play_share(share: Sequence[str], replicas: Replicas) -> None:
-            player = Player(self._store, replicas, tactics)
+        def play_share(share: Sequence[str], client: StoreClient) -> None:
+            player = Player(self._store, client, self._verdict, tactics)
             player.play(share, here, there)
             players.append(player)
 
-        with ClientThreads(self._store) as threads:
+        with ClientThreads(self._client) as threads:
             for start in range(tactics.thread_count):
                 threads.start(partial(play_share, keys[start :: tactics.thread_count]))
         for player in players:

@@ -8,8 +8,7 @@ from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.history import Call
 from cutheal.harness.checkers.operation import frozen
 from cutheal.harness.cluster.checks.replicas import change_of
-from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
-from cutheal.harness.cluster.replication.store.looks import look_at
+from cutheal.harness.cluster.replication.clients.store_client import StoreClient
 from cutheal.harness.workload.workload import WorkloadStuck
 
 _REASON_CHARS_MAX = 120
@@ -26,36 +25,35 @@ class Sample(NamedTuple):
 
 
 def refused_samples(
-    store: CheckedStore, writers: Sequence[str], samples: Mapping[str, Sample]
+    client: StoreClient, writers: Sequence[str], samples: Mapping[str, Sample]
 ) -> dict[str, str]:
     """Return a reason for each named sample that no node stores unchanged, and deletes again.
 
     Only the node that is sent the data counts here. If its peers alter it, that is a bug of the replication,
     which the scenario then finds.
     """
-    failures = _try_samples(store, writers[0], samples)
+    failures = _try_samples(client, writers[0], samples)
     for writer in writers[1:]:  # A node that forwards writes shows only what replication has brought back.
-        still_failing = _try_samples(store, writer, {name: samples[name] for name in failures})
+        still_failing = _try_samples(client, writer, {name: samples[name] for name in failures})
         failures = {name: failure for name, failure in failures.items() if name in still_failing}
-    store.contents.ignore_differences(look_at(store.nodes, store.replicas))
     return {name: excerpt(" ".join(failure.split()), _REASON_CHARS_MAX) for name, failure in failures.items()}
 
 
-def _try_samples(store: CheckedStore, node: str, samples: Mapping[str, Sample]) -> dict[str, str]:
+def _try_samples(client: StoreClient, node: str, samples: Mapping[str, Sample]) -> dict[str, str]:
     """Write and delete each sample through one node. For each that fails there, return why."""
     if not samples:
         return {}
     with_ordinary = {**samples, "ordinary": Sample()}
-    keys = {name: store.keys.new_unchecked(sample.key_suffix) for name, sample in with_ordinary.items()}
+    keys = {name: client.keys.new_unchecked(sample.key_suffix) for name, sample in with_ordinary.items()}
     of_writes = _try_changes(
-        store, node, {keys[name]: sample.value for name, sample in with_ordinary.items()}
+        client, node, {keys[name]: sample.value for name, sample in with_ordinary.items()}
     )
-    of_deletes = _try_changes(store, node, dict.fromkeys(keys.values()))
+    of_deletes = _try_changes(client, node, dict.fromkeys(keys.values()))
     failures = of_deletes | of_writes  # If a write has failed, that explains the failure of its delete.
     return {name: failures[keys[name]] for name in samples if keys[name] in failures}
 
 
-def _try_changes(store: CheckedStore, node: str, changes: Mapping[str, str | None]) -> dict[str, str]:
+def _try_changes(client: StoreClient, node: str, changes: Mapping[str, str | None]) -> dict[str, str]:
     """Make changes outside the history. For each key whose change the node does not show, return why.
 
     The last change is an ordinary one. Once it shows, the others get only a little more time.
@@ -64,7 +62,7 @@ def _try_changes(store: CheckedStore, node: str, changes: Mapping[str, str | Non
 
     def succeeds(call: Call, expected: str | None = None) -> bool:
         try:
-            result = store.replicas.perform_unrecorded(node, call)
+            result = client.replicas.perform_unrecorded(node, call)
         except WorkloadStuck:
             raise
         except Exception as error:  # noqa: BLE001 - the test's functions may reject such data in any way
@@ -86,6 +84,8 @@ def _try_changes(store: CheckedStore, node: str, changes: Mapping[str, str | Non
         return list(pending)
 
     *_, last_key = changes
-    store.poll("an ordinary change to show", lambda: last_key not in read_pending(), store.within_real_s)
-    store.poll("unusual data to show", lambda: not read_pending(), STRAGGLER_WAIT * store.for_real_s)
+    client.timing.poll("an ordinary change to show", lambda: last_key not in read_pending())
+    client.timing.poll(
+        "unusual data to show", lambda: not read_pending(), STRAGGLER_WAIT * client.timing.for_real_s
+    )
     return failures

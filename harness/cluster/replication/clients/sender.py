@@ -4,7 +4,8 @@ from collections.abc import Sequence
 
 from cutheal.clock import monotonic
 from cutheal.harness.checkers.history import Call, Kind
-from cutheal.harness.cluster.checks.replicas import Replicas, change_of
+from cutheal.harness.cluster.checks.replicas import change_of
+from cutheal.harness.cluster.replication.clients.store_client import StoreClient
 from cutheal.harness.cluster.replication.clients.write_probe import WriteProbe
 from cutheal.harness.cluster.replication.rules.sharding import Tactics
 from cutheal.harness.cluster.replication.rules.unfinished_stories import Sent
@@ -20,14 +21,14 @@ PROBE_KEYS = 4
 class Sender:
     """Sends each change to a node that is available. Create a new one whenever a fault begins or ends."""
 
-    def __init__(self, store: CheckedStore, replicas: Replicas, tactics: Tactics) -> None:
+    def __init__(self, store: CheckedStore, client: StoreClient, tactics: Tactics) -> None:
         self.tactics = tactics
         self.health = WriterHealth()
         self.first_acknowledged_at: float | None = None
         """The CLOCK_MONOTONIC time at which a change other than a probe first succeeded."""
         self._store = store
-        self._replicas = replicas
-        self._probe = WriteProbe(store, replicas, keys_per_node=PROBE_KEYS)
+        self._client = client
+        self._probe = WriteProbe(client, keys_per_node=PROBE_KEYS)
         self._began = monotonic()
         self._has_probe_failed = False
 
@@ -63,7 +64,7 @@ class Sender:
         """Return an available writer. If there is none, probe the nodes until `for_s` has passed."""
         if available := self.available_writers(preferred):
             return available[0]
-        left_real_s = max(0.0, self._began + self._store.for_real_s - monotonic())
+        left_real_s = max(0.0, self._began + self._client.timing.for_real_s - monotonic())
         if not is_worth_probing(
             has_time_left=left_real_s > 0,
             has_any_succeeded=self.first_acknowledged_at is not None,
@@ -95,8 +96,8 @@ class Sender:
 
     def _perform(self, node: str, call: Call) -> tuple[Kind, object]:
         began = monotonic()
-        kind, result = self._replicas.perform(node, call)
-        duration = (monotonic() - began) / self._store.for_real_s
+        kind, result = self._client.replicas.perform(node, call)
+        duration = (monotonic() - began) / self._client.timing.for_real_s
         self.health.on_response(node, call.f, kind, duration, self.tactics)
         if kind is Kind.OK and call.f != "read":
             self.first_acknowledged_at = self.first_acknowledged_at or monotonic()

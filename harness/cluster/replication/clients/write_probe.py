@@ -9,10 +9,10 @@ from typing import NamedTuple
 from cutheal.clock import monotonic
 from cutheal.excerpt import join_words
 from cutheal.harness.checkers.history import Kind
-from cutheal.harness.cluster.checks.replicas import Replicas
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
+from cutheal.harness.cluster.replication.clients.store_client import StoreClient
 from cutheal.harness.cluster.replication.rules.stories import PROBE
-from cutheal.harness.cluster.replication.store.checked_store import POLL_REAL_S, CheckedStore
+from cutheal.harness.cluster.replication.timing import POLL_REAL_S
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -39,26 +39,20 @@ class WriteProbe:
     when the wait ends go on until the block of `threads` ends.
 
     Args:
-        store: The store.
-        replicas: The clients of the calling thread. The default is those of the test's thread.
+        client: That of the calling thread.
         threads: They run the attempts. Only a short round may pass them, because the other scenarios promise
             to call a test's functions from its own thread.
         keys_per_node: Each node is tried with so many keys in turn, in case it refuses only some keys.
     """
 
     def __init__(
-        self,
-        store: CheckedStore,
-        replicas: Replicas | None = None,
-        *,
-        threads: ClientThreads | None = None,
-        keys_per_node: int = 1,
+        self, client: StoreClient, *, threads: ClientThreads | None = None, keys_per_node: int = 1
     ) -> None:
         self.accepted: dict[str, str] = {}
         """The key that each node has accepted, in the order of the responses."""
         self.last_outcomes: dict[str, Kind] = {}
-        self._store = store
-        self._replicas = replicas or store.replicas
+        self._client = client
+        self._timing = client.timing
         self._threads = threads
         self._keys_per_node = keys_per_node
         self._idle_keys: defaultdict[str, deque[str]] = defaultdict(deque)
@@ -67,7 +61,7 @@ class WriteProbe:
 
     def attempt(self, node: str) -> bool:
         """Send one write from this thread, and return whether the node has accepted it."""
-        return self._write(node, self._take_key(node), self._replicas)
+        return self._write(node, self._take_key(node), self._client)
 
     def await_any(
         self, nodes: Sequence[str], within_real_s: float, *, every_real_s: float = POLL_REAL_S
@@ -83,23 +77,24 @@ class WriteProbe:
             return bool(self.accepted)
 
         name = f"{join_words(nodes, 'or')} to take a write"
-        has_writer = self._store.poll(name, has_any_accepted, within_real_s, every_real_s=every_real_s)
+        has_writer = self._timing.poll(name, has_any_accepted, within_real_s, every_real_s=every_real_s)
         return next(iter(self.accepted.copy())) if has_writer else None
 
-    def await_all(self, within_real_s: float, *, is_one_enough: bool) -> bool:
-        """Try every writer of the store, over and over, until all have accepted a write, or at least one."""
+    def await_all(self, nodes: Sequence[str], within_real_s: float, *, is_one_enough: bool) -> bool:
+        """Try some nodes over and over, until all have accepted a write, or at least one."""
 
         def have_enough_accepted() -> bool:
-            for node in self.refusing:
-                self.attempt(node)
+            for node in nodes:
+                if node not in self.accepted:
+                    self.attempt(node)
             return bool(self.accepted) if is_one_enough else not self.refusing
 
-        return self._store.poll("the nodes to take writes", have_enough_accepted, within_real_s)
+        return self._timing.poll("the nodes to take writes", have_enough_accepted, within_real_s)
 
     @property
     def refusing(self) -> list[str]:
-        """The writers of the store that have accepted nothing so far."""
-        return [node for node in self._store.writers if node not in self.accepted]
+        """The nodes that have been tried, and have accepted nothing so far."""
+        return [node for node in self.last_outcomes if node not in self.accepted]
 
     def _start_attempt_if_due(self, threads: ClientThreads, turns: deque[str]) -> None:
         """Try the next node in a thread, unless the latest pending attempt may still get a response soon."""
@@ -107,7 +102,7 @@ class WriteProbe:
         if pending:
             # The gaps grow, so that the few attempts that may be pending span a slow election too.
             gap_real_s = max(
-                OVERLAP_AFTER * self._store.for_real_s, (pending[-1].began - pending[0].began) / 2
+                OVERLAP_AFTER * self._timing.for_real_s, (pending[-1].began - pending[0].began) / 2
             )
             if monotonic() < pending[-1].began + gap_real_s:
                 return
@@ -119,11 +114,11 @@ class WriteProbe:
 
     def _take_key(self, node: str) -> str:
         idle = self._idle_keys[node]
-        return idle.popleft() if len(idle) >= self._keys_per_node else self._store.keys.new(PROBE)
+        return idle.popleft() if len(idle) >= self._keys_per_node else self._client.keys.new(PROBE)
 
-    def _write(self, node: str, key: str, replicas: Replicas) -> bool:
-        keys = self._store.keys
-        kind, _ = replicas.change(node, key, keys.first_values[key])
+    def _write(self, node: str, key: str, client: StoreClient) -> bool:
+        keys = client.keys
+        kind, _ = client.replicas.change(node, key, keys.first_values[key])
         if kind is Kind.INFO:
             keys.renewed(key, keys.first_values[key])
         self.last_outcomes[node] = kind

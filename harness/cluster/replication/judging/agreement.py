@@ -16,6 +16,7 @@ from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumst
 from cutheal.harness.checkers.formatting import abbreviate
 from cutheal.harness.checkers.models import value_written
 from cutheal.harness.cluster.logged_warnings import new_warnings
+from cutheal.harness.cluster.replication.judging.check import Check
 from cutheal.harness.cluster.replication.judging.failure import (
     describe_shown,
     failure_with_lines,
@@ -23,7 +24,7 @@ from cutheal.harness.cluster.replication.judging.failure import (
 )
 from cutheal.harness.cluster.replication.judging.rejoin import await_return
 from cutheal.harness.cluster.replication.judging.suspects import Suspects, find_stuck
-from cutheal.harness.cluster.replication.store.checked_store import CALL, CheckedStore
+from cutheal.harness.cluster.replication.store.checked_store import CALL
 from cutheal.harness.cluster.replication.store.data_files import has_data_files
 from cutheal.verdicts import Case
 
@@ -44,187 +45,182 @@ Reads = dict[str, Sequence[str]]
 """For each key, the nodes on which it has to be read."""
 
 
-def await_changes(store: CheckedStore) -> None:
+def await_changes(check: Check) -> None:
     """Wait until the changes since the last agreement, which met no fault, have reached every node."""
-    _await_agreement(store, _begin_wait(store), lambda: _everywhere(store, _changed_keys(store)))
+    _await_agreement(check, _begin_wait(check), lambda: _everywhere(check, _changed_keys(check)))
 
 
-def await_all_keys(store: CheckedStore) -> None:
+def await_all_keys(check: Check) -> None:
     """Wait until every node shows a legal value for every key, even for one that was never written."""
-    _await_agreement(store, _begin_wait(store), lambda: _everywhere(store, store.keys.stories))
+    _await_agreement(check, _begin_wait(check), lambda: _everywhere(check, check.client.keys.stories))
 
 
-def await_recovery(store: CheckedStore, *, holds: bool = True, reads_bulk: bool = False) -> None:
+def await_recovery(check: Check, *, holds: bool = True, reads_bulk: bool = False) -> None:
     """Wait until all nodes are back from a fault, and agree.
 
     With `holds`, they have to stay so. With `reads_bulk`, restarted nodes have to show even a backlog's keys.
     """
-    restarted, store.restarted = store.restarted, []
-    await_return(store, restarted)
-    legal = _begin_wait(store)
-    if all(node in restarted for node in store.nodes):
-        _require_data(store, legal)
+    restarted, check.course.restarted = check.course.restarted, []
+    await_return(check, restarted)
+    legal = _begin_wait(check)
+    if all(node in restarted for node in check.store.nodes):
+        _require_data(check, legal)
 
     # A node that has restarted has to show its values again, or a later loss of data would excuse them.
     names = list(dict.fromkeys(node.name for node in restarted))
-    keys = store.keys.stories if reads_bulk else store.keys.without_bulk()
-    with_values = [key for key in keys if store.agreed.values.get(key) is not None]
-    on_restarted: Reads = dict.fromkeys(with_values if names else (), names)
+    keys = check.client.keys.stories if reads_bulk else check.client.keys.without_bulk()
+    on_restarted: Reads = dict.fromkeys(check.agreed.with_values(keys) if names else (), names)
     # A key that is in both plans is read everywhere, because the right side of `|` wins.
-    _await_agreement(store, legal, lambda: on_restarted | _everywhere(store, _doubtful_keys(store)))
-    store.wiped = []
+    _await_agreement(check, legal, lambda: on_restarted | _everywhere(check, _doubtful_keys(check)))
+    check.course.wiped = []
     if holds:
-        _hold(store, legal, is_final=False)
+        _hold(check, legal, is_final=False)
 
 
-def await_final_agreement(store: CheckedStore) -> None:
+def await_final_agreement(check: Check) -> None:
     """Read every key on every node as final reads, so that the history alone gives the same verdict."""
-    legal = _begin_wait(store)
+    legal = _begin_wait(check)
 
     def read_all() -> None:
-        _await_agreement(store, legal, lambda: _everywhere(store, store.keys.stories), is_final=True)
+        _await_agreement(check, legal, lambda: _everywhere(check, check.client.keys.stories), is_final=True)
 
     read_all()
-    _hold(store, legal, is_final=True)
-    if check_eventual(store.history.snapshot()).verdict is not Verdict.YES:
+    _hold(check, legal, is_final=True)
+    if check_eventual(check.client.history.snapshot()).verdict is not Verdict.YES:
         read_all()  # A read has failed during the hold.
-        require(check_eventual(store.history.snapshot()))
-    store.parts.waits.check_alive_now()
+        require(check_eventual(check.client.history.snapshot()))
+    check.store.parts.waits.check_alive_now()
 
 
-def _begin_wait(store: CheckedStore) -> LegalValues:
+def _begin_wait(check: Check) -> LegalValues:
     """Begin a wait, and return the legal values. They are cached, because nothing changes a key meanwhile."""
-    store.begin_wait()
-    circumstances = Circumstances.of(store.history.snapshot())
-    return cache(lambda key: ChangeOrder(store.history.subhistory(key), circumstances).legal_values())
+    check.begin_wait()
+    circumstances = Circumstances.of(check.client.history.snapshot())
+    return cache(lambda key: ChangeOrder(check.client.history.subhistory(key), circumstances).legal_values())
 
 
-def _changed_keys(store: CheckedStore) -> list[str]:
+def _changed_keys(check: Check) -> list[str]:
     """Return the keys that have been sent a change since the nodes last agreed on them."""
-    counts, agreed_counts = store.history.change_counts, store.agreed.change_counts
-    return [key for key in store.keys.stories if counts[key] > agreed_counts.get(key, 0)]
+    counts, agreed_counts = check.client.history.change_counts, check.agreed.change_counts
+    return [key for key in check.client.keys.stories if counts[key] > agreed_counts.get(key, 0)]
 
 
-def _doubtful_keys(store: CheckedStore) -> list[str]:
+def _doubtful_keys(check: Check) -> list[str]:
     """Return the keys that have been sent a change, or that a fault may have damaged."""
-    agreed, contents = store.agreed.values, store.contents
+    agreed, contents = check.agreed, check.contents
     # The many keys of a backlog are too costly to read each time, unless the contents single some out.
-    watched = agreed if contents.entries_by_key else filter(agreed.__contains__, store.keys.without_bulk())
-    unproved = [key for key in watched if not store.agreed.is_proved_unchanged(key, contents)]
-    return [*_changed_keys(store), *unproved]
+    watched = agreed.values if contents.entries_by_key else check.client.keys.without_bulk()
+    unproved = [
+        key for key in watched if key in agreed.values and not agreed.is_proved_unchanged(key, contents)
+    ]
+    return [*_changed_keys(check), *unproved]
 
 
-def _everywhere(store: CheckedStore, keys: Iterable[str]) -> Reads:
-    return dict.fromkeys(keys, tuple(store.replicas.clients))
+def _everywhere(check: Check, keys: Iterable[str]) -> Reads:
+    return dict.fromkeys(keys, check.store.names)
 
 
 def _await_agreement(
-    store: CheckedStore, legal: LegalValues, plan: Callable[[], Reads], *, is_final: bool = False
+    check: Check, legal: LegalValues, plan: Callable[[], Reads], *, is_final: bool = False
 ) -> None:
     """Wait until the nodes' contents agree, and the reads of a plan then return the same legal values.
 
     The plan is made only once the contents agree, because it depends on them.
     """
     pending: Reads | None = None  # After the first reads, it has the keys on which the nodes still differ.
-    content_lines: list[str] = []
     last_seen: list[str] = []
 
     def have_agreed() -> bool:
         nonlocal pending
-        store.refresh_contents()
-        content_lines[:] = store.contents.problems()
-        if content_lines:
-            last_seen[:] = content_lines
+        last_seen[:] = check.refresh_contents().problems()
+        if last_seen:
             return False
         reads = plan() if pending is None else pending
-        unsettled = _read(store, legal, reads, is_final=is_final)
-        pending = _everywhere(store, unsettled)
+        unsettled = _read(check, legal, reads, is_final=is_final)
+        pending = _everywhere(check, unsettled)
         last_seen[:] = describe_shown(unsettled)
         return not pending
 
-    if not store.poll("the nodes to agree", have_agreed, store.within_real_s, last_seen):
-        fail_unless_correct(store, content_lines)
-    store.agreed.at = monotonic()
+    if not check.timing.poll("the nodes to agree", have_agreed, last_seen=last_seen):
+        fail_unless_correct(check, check.contents.problems())
+    check.agreed.at = monotonic()
 
 
-def _hold(store: CheckedStore, legal: LegalValues, *, is_final: bool) -> None:
+def _hold(check: Check, legal: LegalValues, *, is_final: bool) -> None:
     """Require that the nodes keep agreeing for a while.
 
     A late message may make them differ again. That is only a fact if they then agree for longer. If they are
     still relapsing after `within_s`, the check fails.
     """
-    deadline = monotonic() + store.within_real_s
+    deadline = monotonic() + check.timing.within_real_s
     relapse: list[str] = []
 
     def plan() -> Reads:
-        return _everywhere(store, _doubtful_keys(store))
+        return _everywhere(check, _doubtful_keys(check))
 
     def differ_again() -> bool:
-        store.refresh_contents()
-        relapse[:] = store.contents.differences()
+        relapse[:] = check.refresh_contents().differences()
         if not relapse:
-            unsettled = _read(store, legal, plan(), is_final=is_final)
+            unsettled = _read(check, legal, plan(), is_final=is_final)
             wrong = {key: shown for key, shown in unsettled.items() if not _is_right(shown, legal(key))}
             relapse[:] = describe_shown(wrong)
         return bool(relapse)
 
-    hold_real_s, has_relapsed = HOLD_PER_FAULT * store.for_real_s, False
-    while store.poll("the agreement to last", differ_again, hold_real_s):
+    hold_real_s, has_relapsed = HOLD_PER_FAULT * check.timing.for_real_s, False
+    while check.timing.poll("the agreement to last", differ_again, hold_real_s):
         if has_relapsed and monotonic() > deadline:
-            fail_unless_correct(store, relapse, problem="The nodes agree only for moments")
-        _await_agreement(store, legal, plan, is_final=is_final)
-        store.verdict.observe(
-            Case.DETAIL, f"the nodes agreed {store.moment}, but then differed again for a while"
+            fail_unless_correct(check, relapse, problem="The nodes agree only for moments")
+        _await_agreement(check, legal, plan, is_final=is_final)
+        check.verdict.observe(
+            Case.DETAIL, f"the nodes agreed {check.course.moment}, but then differed again for a while"
         )
-        hold_real_s, has_relapsed = store.for_real_s, True
+        hold_real_s, has_relapsed = check.timing.for_real_s, True
     # One missing response is no relapse, but a node must not pass the hold by staying silent.
-    if store.contents.last_look.state_problems:
-        _await_agreement(store, legal, plan, is_final=is_final)
+    if check.contents.last_look.state_problems:
+        _await_agreement(check, legal, plan, is_final=is_final)
 
 
-def _read(
-    store: CheckedStore, legal: LegalValues, reads: Reads, *, is_final: bool
-) -> dict[str, dict[str, Value]]:
+def _read(check: Check, legal: LegalValues, reads: Reads, *, is_final: bool) -> dict[str, dict[str, Value]]:
     """Read keys, and note each agreement. Return what the nodes have shown for the other keys."""
     keys_by_nodes = defaultdict(list)
     for key, nodes in reads.items():
         keys_by_nodes[tuple(nodes)].append(key)
     unsettled = {}
     for nodes, keys in keys_by_nodes.items():
-        for key, shown in store.replicas.read(keys, nodes, is_final=is_final).items():
+        for key, shown in check.client.replicas.read(keys, nodes, is_final=is_final).items():
             value = next(iter(shown.values()), None)
             # A read on only some nodes can confirm the agreed value, but cannot establish another.
-            is_everywhere = len(nodes) == len(store.nodes)
-            expected = legal(key) if is_everywhere else [store.agreed.values.get(key)]
+            is_everywhere = len(nodes) == len(check.store.nodes)
+            expected = legal(key) if is_everywhere else [check.agreed.values.get(key)]
             if len(shown) < len(nodes) or not _is_right(shown, expected):
                 unsettled[key] = shown
                 continue
-            value = _settled_value(store, key, value, is_final=is_final)
-            store.agreed.note(key, value, store.history.change_counts[key], store.contents)
+            value = _settled_value(check, key, value, is_final=is_final)
+            check.agreed.note(key, value, check.client.history.change_counts[key], check.contents)
     return unsettled
 
 
-def _settled_value(store: CheckedStore, key: str, value: Value, *, is_final: bool) -> Value:
+def _settled_value(check: Check, key: str, value: Value, *, is_final: bool) -> Value:
     """Return the legal value that the nodes agree on. It is a violation if nothing accounts for a new one."""
-    agreed, count = store.agreed, store.history.change_counts[key]
+    agreed, count = check.agreed, check.client.history.change_counts[key]
     if agreed.change_counts.get(key) != count or (earlier := agreed.values[key]) == value:
         return value
-    changes = (operation for operation in store.history.subhistory(key) if operation.f != "read")
+    changes = check.client.changes_of(key)
     # A change with an unknown outcome may take effect at any time, or show while a log is being replayed.
     if any(change.outcome is Outcome.INFO and value_written(change) == value for change in changes):
         agreed.displaced.add((key, count, earlier))
         return value
-    if (key, count, value) in agreed.displaced or _CHANGED in store.verdict.observed:
+    if (key, count, value) in agreed.displaced or _CHANGED in check.verdict.observed:
         return value
 
     def is_back() -> bool:
-        shown = store.replicas.read([key], is_final=is_final)[key]
-        return shown == dict.fromkeys(store.replicas.clients, earlier)
+        shown = check.client.replicas.read([key], is_final=is_final)[key]
+        return shown == dict.fromkeys(check.store.names, earlier)
 
-    if store.poll(f"{key} to have its agreed value again", is_back, store.within_real_s):
+    if check.timing.poll(f"{key} to have its agreed value again", is_back):
         return earlier
     change = f"{abbreviate(key)} went from {describe_value(earlier)} to {describe_value(value)}"
-    store.verdict.observe(Case.CHANGED_DATA, _CHANGED, f"{change} {store.moment}")
+    check.verdict.observe(Case.CHANGED_DATA, _CHANGED, f"{change} {check.course.moment}")
     return value
 
 
@@ -234,31 +230,30 @@ def _is_right(shown: Mapping[str, Value], legal: Sequence[Value]) -> bool:
     return len(values) <= 1 and values <= set(legal)
 
 
-def _require_data(store: CheckedStore, legal: LegalValues) -> None:
+def _require_data(check: Check, legal: LegalValues) -> None:
     """Raise ValueError if nodes that should be durable have all come back without any value."""
-    if "durable" in store.choice.guaranteed:
+    if "durable" in check.store.choice.guaranteed:
         return  # The wait that follows reports lost writes, and names the setting.
-    names = [node.name for node in store.nodes]
-    expected = [key for key in store.keys.without_bulk() if None not in legal(key)]
-    store.refresh_contents()
-    if not expected or store.contents.differences():
+    names, nodes, timing = check.store.names, check.store.nodes, check.timing
+    expected = [key for key in check.client.keys.without_bulk() if None not in legal(key)]
+    if check.refresh_contents().differences() or not expected:
         return  # Some node has data, and reads must not repair the others.
 
     def may_have_data() -> bool:
-        return any(store.replicas.read([key])[key] != dict.fromkeys(names) for key in expected)
+        return any(check.client.replicas.read([key])[key] != dict.fromkeys(names) for key in expected)
 
     # A node that has files may still be loading them.
-    within_real_s = store.within_real_s if any(map(has_data_files, store.nodes)) else store.for_real_s
-    if not store.poll("the restarted nodes to show their data", may_have_data, within_real_s):
+    within_real_s = timing.within_real_s if any(map(has_data_files, nodes)) else timing.for_real_s
+    if not timing.poll("the restarted nodes to show their data", may_have_data, within_real_s):
         problem = (
             f"{CALL}: {join_words(names)} started empty after a kill; if the store keeps its data only "
             "in memory, pass durable=False"
         )
-        raise ValueError("\n".join([problem, *new_warnings(store.nodes, store.began)]))
+        raise ValueError("\n".join([problem, *new_warnings(nodes, timing.began)]))
 
 
 def fail_unless_correct(
-    store: CheckedStore,
+    check: Check,
     differences: Sequence[str],
     suspects: Suspects | None = None,
     problem: str = "The nodes' own contents or states differ",
@@ -270,24 +265,24 @@ def fail_unless_correct(
     changed keys again.
 
     Args:
-        store: The store.
+        check: The check.
         differences: How the nodes' own contents differ.
         suspects: The nodes whose logs the failure quotes. By default, they are those that are stuck.
         problem: The start of the failure if only the contents differ.
     """
-    store.replicas.read(list(store.keys.stories), is_final=True)
-    store.parts.waits.check_alive_now()
-    history = store.history.snapshot()
+    check.client.replicas.read(list(check.client.keys.stories), is_final=True)
+    check.store.parts.waits.check_alive_now()
+    history = check.client.history.snapshot()
     conclusion = check_eventual(history)
     if conclusion.verdict is Verdict.NO:
-        suspects = suspects or find_stuck(store, history)
+        suspects = suspects or find_stuck(check, history)
         raise failure_with_stories(
-            store, history, conclusion.findings, suspects, do_contents_differ=bool(differences)
+            check, history, conclusion.findings, suspects, do_contents_differ=bool(differences)
         )
-    if errors := store.replicas.errors:
+    if errors := check.client.replicas.errors:
         problem = f"Reads fail on {join_words(list(errors))}"
-        raise failure_with_lines(store, problem, errors.values(), suspects=Suspects(list(errors)))
+        raise failure_with_lines(check, problem, errors.values(), suspects=Suspects(list(errors)))
     if differences:
         remark = "The last reads of a client were correct, but a read can hide or repair a difference."
-        suspects = suspects or find_stuck(store, history)
-        raise failure_with_lines(store, problem, differences, remark, suspects=suspects)
+        suspects = suspects or find_stuck(check, history)
+        raise failure_with_lines(check, problem, differences, remark, suspects=suspects)

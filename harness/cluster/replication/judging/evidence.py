@@ -9,6 +9,11 @@ from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.formatting import abbreviate
 from cutheal.harness.checkers.grouping import successful
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.replication.clients.store_client import StoreClient
+from cutheal.harness.cluster.replication.judging.check import Check
+from cutheal.harness.cluster.replication.results import ResultBuilder
+from cutheal.harness.cluster.replication.rules.contents import Contents
+from cutheal.harness.cluster.replication.rules.keys import Keys
 from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import CutKind
@@ -21,30 +26,30 @@ _NAMED_MAX = 3
 
 
 def look_across_partition(
-    store: CheckedStore, cuts: Iterable[ActiveCut], earlier_count: int, readers: Iterable[Node]
+    check: Check, cuts: Iterable[ActiveCut], earlier_count: int, readers: Iterable[Node]
 ) -> None:
     """Read a new value on the far side of a partition. Nodes that show it do not depend on their links.
 
     Args:
-        store: Its verdict gets the evidence.
+        check: Its verdict gets the evidence.
         cuts: Those that were active before the operations in question.
         earlier_count: The number of operations before those.
         readers: The nodes that can be expected to respond.
     """
-    sides = _sides(store, [cut for cut in cuts if cut.ended is None and cut.cut.kind is CutKind.BLACKHOLE])
-    if len(set(sides.values())) == 1 or store.replicas.do_clients_roam:
+    client, sides = check.client, _sides(check.store, cuts)
+    if len(set(sides.values())) == 1 or client.replicas.do_clients_roam:
         return
-    writes = successful(store.history.operations_since(earlier_count), "write")
-    new_writes = {(write.key, write.value): write for write in writes if _is_new_value(store, write)}
-    lasting = [write for write in new_writes.values() if _changes_of(store, write)[-1] == write]
+    writes = successful(client.history.operations_since(earlier_count), "write")
+    new_writes = {(write.key, write.value): write for write in writes if _is_new_value(client, write)}
+    lasting = [write for write in new_writes.values() if client.changes_of(write.key)[-1] == write]
     # One read on each node is enough, because shared storage shows every value. The stories' reads count too.
     for reader in (node.name for node in readers if node.is_running):
         far_keys = [str(write.key) for write in lasting if sides[write.node] != sides[reader]]
-        store.replicas.read(far_keys[:1], [reader])
-    for read in successful(store.history.operations_since(earlier_count), "read"):
+        client.replicas.read(far_keys[:1], [reader])
+    for read in successful(client.history.operations_since(earlier_count), "read"):
         write = new_writes.get((read.key, read.result))
-        if write and sides[write.node] != sides[read.node] and not store.replicas.do_clients_roam:
-            store.verdict.observe(
+        if write and sides[write.node] != sides[read.node] and not client.replicas.do_clients_roam:
+            check.verdict.observe(
                 Case.OUTSIDE_STATE,
                 "a new value crossed a partition; give each node its own storage, make the nodes use their "
                 "links, and let your functions reach only the node that they are given",
@@ -54,9 +59,10 @@ def look_across_partition(
             return
 
 
-def _sides(store: CheckedStore, cuts: Sequence[ActiveCut]) -> dict[str, frozenset[str]]:
+def _sides(store: CheckedStore, cuts: Iterable[ActiveCut]) -> dict[str, frozenset[str]]:
     """Return for each node those with which it can exchange anything, even indirectly or in one direction."""
-    blocked = {edge for cut in cuts for edge in cut.edges}
+    blackholes = (cut for cut in cuts if cut.ended is None and cut.cut.kind is CutKind.BLACKHOLE)
+    blocked = {edge for cut in blackholes for edge in cut.edges}
     sides = {node.name: frozenset({node.name}) for node in store.parts.nodes}
     for source, target in set(permutations(sides, 2)) - blocked:
         joined = sides[source] | sides[target]
@@ -64,21 +70,17 @@ def _sides(store: CheckedStore, cuts: Sequence[ActiveCut]) -> dict[str, frozense
     return sides
 
 
-def _changes_of(store: CheckedStore, operation: Operation) -> list[Operation]:
-    return [other for other in store.history.subhistory(operation.key) if other.f != "read"]
-
-
-def _is_new_value(store: CheckedStore, write: Operation) -> bool:
+def _is_new_value(client: StoreClient, write: Operation) -> bool:
     """Return whether no other change of the key has had this value, so that a read proves its arrival."""
-    return sum(change.value == write.value for change in _changes_of(store, write)) == 1
+    return sum(change.value == write.value for change in client.changes_of(write.key)) == 1
 
 
-def account_for_cuts(store: CheckedStore, rounds: Sequence[Sequence[ActiveCut]]) -> None:
+def account_for_cuts(verdict: ResultBuilder, rounds: Sequence[Sequence[ActiveCut]]) -> None:
     """Say which rounds have had no cut that met traffic. If none has had one, nothing was tested."""
     cuts = [cut for of_round in rounds for cut in of_round]
     if cuts and all(cut.had_no_effect for cut in cuts):
         described = join_words(list(dict.fromkeys(cut.description for cut in cuts)))
-        store.verdict.observe(
+        verdict.observe(
             Case.IDLE_FAULT,
             "no cut met any traffic; make the nodes use their links, or raise for_s= above the interval of "
             "replication",
@@ -92,16 +94,16 @@ def account_for_cuts(store: CheckedStore, rounds: Sequence[Sequence[ActiveCut]])
             doubt = (
                 "met no traffic" if cut.had_no_effect else f"may have met no traffic: {cut.why_not_counted}"
             )
-            store.verdict.observe(Case.DETAIL, f"{cut.description} {doubt}")
+            verdict.observe(Case.DETAIL, f"{cut.description} {doubt}")
 
 
-def account_for_comparisons(store: CheckedStore) -> None:
+def account_for_comparisons(check: Check) -> None:
     """Say which nodes and which data the check has not really compared."""
-    verdict, contents = store.verdict, store.contents
+    store, verdict, contents = check.store, check.verdict, check.contents
     if not contents.reflect_changes:
-        _account_for_reads(store)
+        _account_for_reads(check)
     if not store.choice.routes_by_key:
-        _account_for_stand_ins(store)
+        _account_for_stand_ins(check)
     if contents.have_stood_still:
         verdict.observe(
             Case.DETAIL if store.choice.declared else Case.UNCHECKED_DATA,
@@ -113,8 +115,8 @@ def account_for_comparisons(store: CheckedStore) -> None:
             "contents were not compared, because they kept changing; leave leases and clocks out of data=",
             _some(contents.filter.uncompared),
         )
-    _account_for_earlier_data(store)
-    deleted = [key for key, value in store.agreed.values.items() if value is None]
+    _account_for_earlier_data(verdict, contents, check.client.keys)
+    deleted = [key for key, value in check.agreed.values.items() if value is None]
     if listed := [contents.entries_by_key[key] for key in deleted if key in contents.entries_by_key]:
         verdict.observe(
             Case.DETAIL,
@@ -122,11 +124,7 @@ def account_for_comparisons(store: CheckedStore) -> None:
             "tombstones, leave them out of data=",
             excerpt(listed[0].removesuffix("; "), LINE_CHARS_MAX),
         )
-    known = (
-        store.system.programs
-        if store.system and store.choice.declared
-        else [node.name for node in store.nodes]
-    )
+    known = store.system.programs if store.system and store.choice.declared else store.names
     if others := [node.name for node in store.parts.nodes if node.name not in known]:
         verdict.observe(
             Case.DETAIL,
@@ -134,11 +132,10 @@ def account_for_comparisons(store: CheckedStore) -> None:
         )
 
 
-def _account_for_earlier_data(store: CheckedStore) -> None:
+def _account_for_earlier_data(verdict: ResultBuilder, contents: Contents, keys: Keys) -> None:
     """Report what has become of the data that the nodes had before the check."""
-    verdict, contents = store.verdict, store.contents
     differing = contents.filter.ignored - contents.filter.uncompared
-    if differing := {entry for entry in differing if not store.keys.is_leftover(entry)}:
+    if differing := {entry for entry in differing if not keys.is_leftover(entry)}:
         verdict.observe(
             Case.DIFFERING_DATA,
             "the nodes' contents differed before the check's faults, and still do; if an entry is not meant "
@@ -163,14 +160,14 @@ def _account_for_earlier_data(store: CheckedStore) -> None:
         )
 
 
-def _account_for_reads(store: CheckedStore) -> None:
+def _account_for_reads(check: Check) -> None:
     """Report the nodes whose reads may reach another node. Without `data=`, those were not compared."""
-    replicas = store.replicas
-    sources = replicas.trace_reads(next(iter(store.agreed.values)))
+    store, replicas = check.store, check.client.replicas
+    sources = replicas.trace_reads(next(iter(check.agreed.values)))
     reached_by_client = [sources[node] | client.nodes_used for node, client in replicas.clients.items()]
     all_reached = set[str]().union(*reached_by_client)
     if len(all_reached) == 1 and all(reached_by_client):
-        store.verdict.observe(
+        check.verdict.observe(
             Case.UNCHECKED_DATA,
             f"all functions reach {all_reached.pop()}, so no other node was compared; use the client that "
             "each function receives, pass a connect= that stays with its node, or give the program data=",
@@ -180,25 +177,26 @@ def _account_for_reads(store: CheckedStore) -> None:
     unconfirmed = [node for node, answering in sources.items() if node not in answering]
     if unseen := [node for node in unconfirmed if node not in replicas.stand_ins]:
         # The test of a whole system cannot give it `data=`, and only Linux shows what a library in C does.
-        store.verdict.observe(
+        check.verdict.observe(
             Case.UNCHECKED_DATA if LINUX and not store.system else Case.DETAIL,
             f"cutheal could not follow the reads of {join_words(unseen)}, so it cannot confirm that they "
             "reach their nodes; to be sure, give the program data=",
         )
 
 
-def _account_for_stand_ins(store: CheckedStore) -> None:
+def _account_for_stand_ins(check: Check) -> None:
     """Report the nodes whose reads another node has served."""
+    store, replicas = check.store, check.client.replicas
     # A system's clients may get the addresses of helpers, such as sentinels, which the faults have then hit.
-    serving = set(store.replicas.stand_ins.values()) - store.replicas.clients.keys()
+    serving = set(replicas.stand_ins.values()) - set(store.names)
     if store.system and (unhurt := sorted(serving & store.system.programs.keys())):
-        store.verdict.observe(
+        check.verdict.observe(
             Case.UNCHECKED_DATA,
             f"the reads were served by {join_words(unhurt)}, which the check did not take for a node of the "
             "store; pass the nodes that hold data as nodes=, with a connect= that stays with its node",
         )
-    for text in store.replicas.describe_stand_ins():
-        store.verdict.observe(Case.DETAIL if store.contents.reflect_changes else Case.UNCHECKED_DATA, text)
+    for text in replicas.describe_stand_ins():
+        check.verdict.observe(Case.DETAIL if check.contents.reflect_changes else Case.UNCHECKED_DATA, text)
 
 
 def _some(entries: Iterable[str]) -> str:

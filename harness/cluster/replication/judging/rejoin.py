@@ -13,13 +13,13 @@ from cutheal.clock import monotonic
 from cutheal.excerpt import join_words, pluralize
 from cutheal.failure_facts import with_facts
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.replication.judging.check import Check
 from cutheal.harness.cluster.replication.judging.failure import (
     describe_shown,
     explanation_lines,
     indented_details,
 )
 from cutheal.harness.cluster.replication.judging.suspects import Suspects, quote_logs
-from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
 from cutheal.harness.cluster.systems.failover import step_timeout_s
 from cutheal.harness.cluster.systems.formation import Formation, NotYet
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
@@ -40,24 +40,23 @@ class _Delay(NamedTuple):
     log_lines: Sequence[str] = ()
 
 
-def await_return(store: CheckedStore, restarted: Sequence[Node]) -> None:
+def await_return(check: Check, restarted: Sequence[Node]) -> None:
     """Wait until some nodes that have been started are ready, and each whole system has formed again."""
-    await_started(store, restarted)
-    parts = store.parts
+    await_started(check, restarted)
+    parts = check.store.parts
     for part in parts.deployment.systems.values():
         name, formation = f"{part} to form", Formation(parts.deployment, parts.leaders, part)
-        if delay := _try_within_limit(store, name, formation.advance):
-            _wait_on(store, partial(parts.waits.wait_formed, part), delay)
+        if delay := _try_within_limit(check, name, formation.advance):
+            _wait_on(check, partial(parts.waits.wait_formed, part), delay)
 
 
-def await_started(store: CheckedStore, restarted: Sequence[Node]) -> None:
+def await_started(check: Check, restarted: Sequence[Node]) -> None:
     """Wait until some nodes that have been started are ready."""
+    parts = check.store.parts
     for node in restarted:
-        delay = _try_within_limit(store, f"{node.name} to be ready", partial(_require_ready, node))
+        delay = _try_within_limit(check, f"{node.name} to be ready", partial(_require_ready, node))
         # Even a node that is ready needs this wait, after which the death of its server is a crash again.
-        _wait_on(
-            store, partial(store.parts.waits.wait_back, node), delay or _Delay(step_timeout_s(store.parts))
-        )
+        _wait_on(check, partial(parts.waits.wait_back, node), delay or _Delay(step_timeout_s(parts)))
 
 
 def _require_ready(node: Node) -> None:
@@ -66,55 +65,54 @@ def _require_ready(node: Node) -> None:
         raise NotYet(view if isinstance(view, str) else "it is not ready")
 
 
-def _try_within_limit(store: CheckedStore, name: str, step: Callable[[], object]) -> _Delay | None:
+def _try_within_limit(check: Check, name: str, step: Callable[[], object]) -> _Delay | None:
     """Repeat a step that raises `NotYet` for `within_s`. Unless it succeeds by then, print what is wrong."""
-    timeout_s = step_timeout_s(store.parts)
-    patience_s = min(store.within_real_s / store.parts.time_scale, timeout_s / 2)
+    timeout_s = step_timeout_s(check.store.parts)
+    patience_s = min(check.timing.within_real_s / check.timing.time_scale, timeout_s / 2)
     began = monotonic()
 
     def has_succeeded() -> bool:
         try:
             step()
         except NotYet:
-            if monotonic() - began < patience_s * store.parts.time_scale:
+            if monotonic() - began < patience_s * check.timing.time_scale:
                 raise
             return False
         return True
 
-    if store.parts.waits.repeat_step(name, has_succeeded, timeout_s):
+    if check.store.parts.waits.repeat_step(name, has_succeeded, timeout_s):
         return None
     left_s = timeout_s - patience_s
-    waited = store.format_duration(monotonic() - began)
-    left = store.format_duration(left_s * store.parts.time_scale)
-    logs = quote_logs(store, Suspects([node.name for node in store.nodes]))
-    _, comparison = _compare_data(store)
-    store.progress.report_details(
+    waited = check.timing.format_duration(monotonic() - began)
+    left = check.timing.format_duration(left_s * check.timing.time_scale)
+    logs = quote_logs(check, Suspects(check.store.names))
+    _, comparison = _compare_data(check)
+    check.timing.progress.report_details(
         f"waiting for {name} after {waited}; a slow server gets another {left}", [*logs, *comparison]
     )
     return _Delay(left_s, logs)
 
 
-def _wait_on(store: CheckedStore, wait: Callable[[float], object], delay: _Delay) -> None:
+def _wait_on(check: Check, wait: Callable[[float], object], delay: _Delay) -> None:
     """Call a wait of the cluster with the time that is left. Its error begins with the data and the logs."""
     try:
         wait(delay.left_s)
     except ConditionNotMet as error:
-        do_differ, comparison = _compare_data(store)
-        headline = (
-            f"The cluster does not recover{', and its nodes differ,' if do_differ else ''} {store.moment}"
-        )
+        do_differ, comparison = _compare_data(check)
+        remark = ", and its nodes differ," if do_differ else ""
+        headline = f"The cluster does not recover{remark} {check.course.moment}"
         error.args = (
-            "\n".join([headline, *comparison, *delay.log_lines, *explanation_lines(store), str(error)]),
+            "\n".join([headline, *comparison, *delay.log_lines, *explanation_lines(check), str(error)]),
         )
-        store.verdict.failure = headline
+        check.verdict.failure = headline
         raise with_facts(error, headline=headline) from None
 
 
-def _compare_data(store: CheckedStore) -> tuple[bool, list[str]]:
+def _compare_data(check: Check) -> tuple[bool, list[str]]:
     """Read all keys. Return whether the nodes that respond differ, and lines that say so."""
-    shown = store.replicas.read(list(store.keys.stories))
-    names = [node.name for node in store.nodes if any(node.name in values for values in shown.values())]
-    lines = [f"  {name} serves no read: {error}" for name, error in store.replicas.errors.items()]
+    shown = check.client.replicas.read(list(check.client.keys.stories))
+    names = [name for name in check.store.names if any(name in values for values in shown.values())]
+    lines = [f"  {name} serves no read: {error}" for name, error in check.client.replicas.errors.items()]
     differing = {key: values for key, values in shown.items() if len(set(values.values())) > 1}
     if differing:
         lines.append(f"  {join_words(names)} differ in {len(differing)} of {pluralize(len(shown), 'key')}:")

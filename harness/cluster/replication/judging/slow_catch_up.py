@@ -16,8 +16,8 @@ from cutheal.clock import monotonic
 from cutheal.excerpt import join_words
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.judging.agreement import fail_unless_correct
+from cutheal.harness.cluster.replication.judging.check import Check
 from cutheal.harness.cluster.replication.judging.suspects import Suspects
-from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
 from cutheal.harness.cluster.replication.store.data_files import describe_files
 from cutheal.verdicts import Case
 
@@ -33,52 +33,50 @@ SIZE_FACTOR_MAX = 2
 """Growth beyond so many times the size of the source is no progress, but a transfer that keeps repeating."""
 
 
-def await_catch_up(
-    store: CheckedStore, behind: Node, *, source: Node, watched: Sequence[str], since: float
-) -> None:
+def await_catch_up(check: Check, behind: Node, *, source: Node, watched: Sequence[str], since: float) -> None:
     """Wait until all nodes show the same for some keys, and fail the check if their progress stops.
 
     Args:
-        store: No client may be changing it.
+        check: No client may be changing the store.
         behind: The node that has missed changes.
         source: The node that has taken them.
         watched: A few of their keys. A read can repair a key, so the others are left to the next agreement.
         since: The CLOCK_MONOTONIC time from which the node has been able to catch up.
     """
-    store.begin_wait()
-    watch = _Watch(store, behind, source, watched)
+    check.begin_wait()
+    timing, watch = check.timing, _Watch(check, behind, source, watched)
 
     def has_caught_up_or_stalled() -> bool:
         watch.look()
-        return watch.has_caught_up or monotonic() - watch.progressed_at > store.within_real_s
+        return watch.has_caught_up or monotonic() - watch.progressed_at > timing.within_real_s
 
-    interval_real_s = LOOK_INTERVAL * store.for_real_s
-    store.poll(f"{behind.name} to catch up", has_caught_up_or_stalled, math.inf, every_real_s=interval_real_s)
+    interval_real_s = LOOK_INTERVAL * timing.for_real_s
+    timing.poll(
+        f"{behind.name} to catch up", has_caught_up_or_stalled, math.inf, every_real_s=interval_real_s
+    )
     if not watch.has_caught_up:
         names = watch.lagging or [behind.name]
-        stall = store.format_duration(monotonic() - watch.progressed_at)
+        stall = timing.format_duration(monotonic() - watch.progressed_at)
         preamble = (
             f"{join_words(names)} {'has' if len(names) == 1 else 'have'} made no progress for {stall}. "
         )
-        fail_unless_correct(store, watch.content_lines, Suspects(names, preamble))
-    if monotonic() - since > store.within_real_s:
-        store.verdict.observe(
+        fail_unless_correct(check, check.contents.problems(), Suspects(names, preamble))
+    if monotonic() - since > timing.within_real_s:
+        check.verdict.observe(
             Case.DETAIL,
             "a node made progress, but needed more than within_s to catch up",
-            f"{behind.name} took {store.format_duration(monotonic() - since)}",
+            f"{behind.name} took {timing.format_duration(monotonic() - since)}",
         )
 
 
 class _Watch:
     """Looks at the nodes again and again, and remembers when they last made progress."""
 
-    def __init__(self, store: CheckedStore, behind: Node, source: Node, keys: Sequence[str]) -> None:
+    def __init__(self, check: Check, behind: Node, source: Node, keys: Sequence[str]) -> None:
         self.progressed_at = monotonic()
         self.lagging: list[str] = []
         """The nodes that did not show the same as the source at the last look, or did not respond."""
-        self.content_lines: list[str] = []
-        """How the nodes' own contents or states differed at the last look."""
-        self._store = store
+        self._check = check
         self._behind = behind
         self._source = source
         self._keys = keys
@@ -88,7 +86,7 @@ class _Watch:
 
     @property
     def has_caught_up(self) -> bool:
-        return not (self.lagging or self.content_lines)
+        return not (self.lagging or self._check.contents.problems())
 
     def look(self) -> None:
         # Each of these has to run, because each also updates its own record.
@@ -96,10 +94,8 @@ class _Watch:
             self.progressed_at = monotonic()
 
     def _look_at_contents(self) -> bool:
-        contents = self._store.contents
-        self._store.refresh_contents()
+        contents = self._check.refresh_contents()
         differences = contents.differences()
-        self.content_lines = contents.problems()
         # A node that is not ready is not compared, so its differences are missing from the count.
         if contents.last_look.state_problems or len(differences) >= self._fewest_differences:
             return False
@@ -107,12 +103,12 @@ class _Watch:
         return True
 
     def _look_at_keys(self) -> bool:
-        shown, source = self._store.replicas.read(self._keys), self._source.name
+        shown, source = self._check.client.replicas.read(self._keys), self._source.name
         self.lagging = [
-            node.name
-            for node in self._store.nodes
+            name
+            for name in self._check.store.names
             if any(
-                node.name not in values or values[node.name] != values.get(source, values[node.name])
+                name not in values or values[name] != values.get(source, values[name])
                 for values in shown.values()
             )
         ]

@@ -8,7 +8,7 @@ from cutheal.harness.checkers.eventual.stuck_nodes import stuck_nodes
 from cutheal.harness.checkers.history import History
 from cutheal.harness.cluster.logged_warnings import new_warnings
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
+from cutheal.harness.cluster.replication.judging.check import Check
 from cutheal.harness.cluster.replication.store.leadership import Leadership
 from cutheal.harness.machine.logs.logs import Mark
 from cutheal.harness.machine.logs.notable_lines import Weight, notable_lines
@@ -33,13 +33,13 @@ class Suspects(NamedTuple):
 NO_SUSPECTS = Suspects(())
 
 
-def find_stuck(store: CheckedStore, history: History) -> Suspects:
+def find_stuck(check: Check, history: History) -> Suspects:
     """Return the nodes that have stopped replicating, as their reads or their own contents show."""
-    if not (store.agreed.at and history.faults):  # Replication that has never worked is not stuck.
+    if not (check.agreed.at and history.faults):  # Replication that has never worked is not stuck.
         return NO_SUSPECTS
-    agreed_ns = history.pace.on_nodes(round(store.agreed.at * 1e9))
+    agreed_ns = history.pace.on_nodes(round(check.agreed.at * 1e9))
     since_ns = max([agreed_ns, *(fault.until_ns or 0 for fault in history.faults)])
-    names = stuck_nodes(history, since_ns) or store.contents.nodes_left_behind()
+    names = stuck_nodes(history, since_ns) or check.contents.nodes_left_behind()
     if not names:
         return NO_SUSPECTS
     subject = f"{join_words(names)} {'has' if len(names) == 1 else 'have'}"
@@ -47,36 +47,36 @@ def find_stuck(store: CheckedStore, history: History) -> Suspects:
     return Suspects(names, f"{subject} shown no change from another node since {event}. ")
 
 
-def quote_logs(store: CheckedStore, suspects: Suspects) -> list[str]:
+def quote_logs(check: Check, suspects: Suspects) -> list[str]:
     """Return the most telling lines of the suspects and of the leader, and any node's new warnings."""
-    lines = list(_quote_suspects(store, suspects)) if suspects.names else []
-    others = [node for node in store.nodes if node.name not in suspects.names]
-    return lines + [f"  {line}" for line in new_warnings(others, store.began, quoted="\n".join(lines))]
+    others = [node for node in check.store.nodes if node.name not in suspects.names]
+    lines = list(_quote_suspects(check, suspects, others)) if suspects.names else []
+    return lines + [f"  {line}" for line in new_warnings(others, check.timing.began, quoted="\n".join(lines))]
 
 
-def _quote_suspects(store: CheckedStore, suspects: Suspects) -> Iterator[str]:
+def _quote_suspects(check: Check, suspects: Suspects, others: Sequence[Node]) -> Iterator[str]:
     try:
-        leader = Leadership(store).leader([node for node in store.nodes if node.name not in suspects.names])
+        leader = Leadership(check.store, check.client.replicas).leader(others)
     except Exception:  # noqa: BLE001 - a broken store may break `leader=` too, which must not hide the failure
         leader = None
-    for node in filter(None, [*map(store.parts.deployment.node, suspects.names), leader]):
+    for node in filter(None, [*map(check.store.parts.deployment.node, suspects.names), leader]):
         role = "The leader " if node is leader else ""
-        lines = _telling_lines(store, node)
+        lines = _telling_lines(check, node)
         yield f"  {role}{node.name} has logged{':' if lines else ' nothing meanwhile.'}"
         for line in lines:
             yield f"    {pluralize(line.times, 'time')}: {excerpt(line.text, 2 * UNWRAPPED_CHARS_MAX)}"
 
 
-def _telling_lines(store: CheckedStore, node: Node) -> list[RepeatedLine]:
+def _telling_lines(check: Check, node: Node) -> list[RepeatedLine]:
     """Return the trouble that a node still logs, and what it has never logged before the first fault.
 
     Lines that seem harmless are quoted only if there is no new warning.
     """
-    ends = (fault.ended for fault in store.parts.faults.injected if fault.ended)
-    since_ns = round(max([store.agreed.at, *ends]) * 1e9)
+    ends = (fault.ended for fault in check.store.parts.faults.injected if fault.ended)
+    since_ns = round(max([check.agreed.at, *ends]) * 1e9)
     since = Mark(max(node.log.size_at(since_ns), node.state.log_start.offset_bytes))
     recent = repeated_lines(node.log, since, LINES_QUOTED)
-    first_fault = node.state.first_fault_mark(store.began)
+    first_fault = node.state.first_fault_mark(check.timing.began)
     new = notable_lines(node.log, first_fault) if first_fault else []
     ongoing = [line for line in recent if line.trouble_words]
     warnings = [line for line, weight in new if weight >= Weight.TROUBLE]

@@ -12,7 +12,10 @@ from cutheal.excerpt import LINE_CHARS_MAX, excerpt, printable
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.formatting import abbreviate
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.replication.store.checked_store import CannotGoOn, CheckedStore
+from cutheal.harness.cluster.replication.clients.store_client import StoreClient
+from cutheal.harness.cluster.replication.judging.check import Course
+from cutheal.harness.cluster.replication.results import CannotGoOn, ResultBuilder
+from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
 from cutheal.harness.cluster.replication.store.data_files import Files, describe_files
 from cutheal.harness.cluster.shared_files import is_named_like_data
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
@@ -30,17 +33,17 @@ _PERHAPS_NOT_EMPTIED = "a wipe may have emptied nothing; keep each node's data i
 
 
 @contextmanager
-def expecting_refusal(store: CheckedStore) -> Iterator[None]:
+def expecting_refusal(store: CheckedStore, course: Course, verdict: ResultBuilder) -> Iterator[None]:
     """Turn the error of a wiped node that exits or never gets ready into a gap, unless it has to refill."""
     try:
         yield
     except (NodeDied, ConditionNotMet) as error:
         is_exit = isinstance(error, NodeDied)
         failed = [node for node in store.nodes if not (node.is_running if is_exit else _is_ready(node))]
-        if store.refills or not failed or any(node not in store.wiped for node in failed):
+        if store.refills or not failed or any(node not in course.wiped for node in failed):
             raise
-        store.verdict.failure = None
-        store.verdict.observe(
+        verdict.failure = None
+        verdict.observe(
             Case.UNSTATED_PROMISE,
             f"{failed[0].name} does not run after it has lost its data; pass refills=False if your store "
             "needs an operator for that, or refills=True if this is a bug",
@@ -62,8 +65,10 @@ class WipeAudit:
     these nodes, the other two do nothing.
     """
 
-    def __init__(self, store: CheckedStore) -> None:
+    def __init__(self, store: CheckedStore, client: StoreClient, verdict: ResultBuilder) -> None:
         self._store = store
+        self._client = client
+        self._verdict = verdict
         self._first_files: dict[Node, Files] = {}
         """The files of each node at `begin`, or nothing if files are not examined."""
         self._are_directories_unused: bool | None = None
@@ -87,20 +92,19 @@ class WipeAudit:
         elsewhere = [path for path in sorted(files[WRITE] - files[LOG]) if self._is_data_outside(node, path)]
         # A file that the node only writes may be an export or an audit trail.
         if loaded := [path for path in elsewhere if path in files[READ]]:
-            self._store.verdict.observe(
+            self._verdict.observe(
                 Case.OUTSIDE_STATE, _NOT_EMPTIED, f"{node.name} uses {printable(loaded[0])}"
             )
         elif elsewhere and not any(map(is_named_like_data, self._files_in_use(node))):
             evidence = f"{node.name} writes the keys to {printable(elsewhere[0])}"
-            self._store.verdict.observe(Case.OUTSIDE_STATE, _PERHAPS_NOT_EMPTIED, evidence)
+            self._verdict.observe(Case.OUTSIDE_STATE, _PERHAPS_NOT_EMPTIED, evidence)
 
-    def after_isolated_start(self, node: Node, keys: Sequence[str]) -> None:
+    def after_isolated_start(self, node: Node, with_values: Sequence[str]) -> None:
         """Read an earlier key on a wiped node that has had no contact with any other node since its start."""
-        store = self._store
-        with_values = [key for key in keys if store.agreed.values.get(key) is not None]
-        for key, shown in store.replicas.read(with_values[:1], [node.name]).items():
-            if shown.get(node.name) is not None and not store.replicas.do_clients_roam:
-                store.verdict.observe(
+        replicas = self._client.replicas
+        for key, shown in replicas.read(with_values[:1], [node.name]).items():
+            if shown.get(node.name) is not None and not replicas.do_clients_roam:
+                self._verdict.observe(
                     Case.OUTSIDE_STATE,
                     _NOT_EMPTIED,
                     f"{node.name} showed {describe_value(shown[node.name])} for {abbreviate(key)} after its "
@@ -111,7 +115,7 @@ class WipeAudit:
         """Draw the conclusion from the fact that the data has survived a kill of all nodes at once."""
         if self._are_directories_unused:
             evidence = "the writes changed no file there, and yet they survived a kill of all nodes"
-            self._store.verdict.observe(Case.OUTSIDE_STATE, _NOT_EMPTIED, evidence)
+            self._verdict.observe(Case.OUTSIDE_STATE, _NOT_EMPTIED, evidence)
 
     def _files_in_use(self, node: Node) -> list[str]:
         """Return the files in a node's directory that the scenario's writes may have gone to."""
@@ -128,7 +132,7 @@ class WipeAudit:
         return is_outside and is_named_like_data(path) and self._has_key(path)
 
     def _has_key(self, path: str) -> bool:
-        return any(self._store.keys.are_named_in(block.decode("latin-1")) for block in _ends_of(Path(path)))
+        return any(self._client.keys.are_named_in(block.decode("latin-1")) for block in _ends_of(Path(path)))
 
 
 def _ends_of(path: Path) -> Iterable[bytes]:

@@ -26,7 +26,7 @@ def overwrite(stage: Stage, a: Node, b: Node, c: Node) -> None:
     counter overflows.
     """
     keys = _written_ahead(stage, a, [SKEW_UPDATE, SKEW_DELETE, SKEW_UPDATE, SKEW_DELETE, SKEW_REWRITES])
-    count_on_b = len(stage.store.keys.select([SKEW_UPDATE, SKEW_DELETE]))  # `stories=` may leave some out.
+    count_on_b = len(stage.keys.select([SKEW_UPDATE, SKEW_DELETE]))  # `stories=` may leave some out.
     with stage.short_round(Event.SKEW_OVERWRITTEN.of(a)):
         stage.play(keys[:count_on_b], b, c)
         stage.play(keys[count_on_b:], c, b)
@@ -57,7 +57,7 @@ def _written_ahead(stage: Stage, node: Node, stories: Sequence[Story]) -> list[s
             prevent that, and the store is not to blame.
     """
     stage.creator = node.name
-    stage.store.moment = Event.CLOCK_AHEAD.of(node)
+    stage.course.moment = Event.CLOCK_AHEAD.of(node)
     skew = node.clock(SKEW)
     keys: list[str] = []
     try:
@@ -69,7 +69,7 @@ def _written_ahead(stage: Stage, node: Node, stories: Sequence[Story]) -> list[s
         # The end of the skew finds every wait that it has prolonged. That explains a failure, but no crash.
         if skew.impact != MISTIMED_WAITS or isinstance(error, NodeDied):
             raise
-        stage.store.verdict.failure = None  # The error below fails the test in its place.
+        stage.verdict.failure = None  # The error below fails the test in its place.
     if skew.impact == MISTIMED_WAITS:
         raise Unsupported(
             f"{node.name} waits for a time of day, so a clock skew in proxy mode would stall it for a "

@@ -11,7 +11,7 @@ from cutheal.clock import monotonic
 from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
-from cutheal.harness.cluster.replication.clients.concurrent_writes import Row, send_in_lockstep, start_client
+from cutheal.harness.cluster.replication.clients.concurrent_writes import Row, in_lockstep
 from cutheal.harness.cluster.replication.judging.moments import Event
 from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import (
@@ -71,7 +71,7 @@ def same_instant(stage: Stage, a: Node, b: Node, c: Node) -> None:
     keys = _prepare(stage, TWO_NODE_RACES)
     pairs = cycle([(a, b), (b, c), (c, a)])
     with stage.short_round(Event.TWO_NODE_RACE.of()):
-        send_in_lockstep(stage.store, [stage.changes_of(key, *next(pairs)) for key in keys])
+        _send_in_lockstep(stage, [stage.changes_of(key, *next(pairs)) for key in keys])
 
 
 def one_node(stage: Stage, a: Node, b: Node, _c: Node) -> None:
@@ -87,11 +87,11 @@ def one_node(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     half = len(keys) // 2
     with stage.short_round(Event.ONE_NODE_RACE.of()):
         for node, share in ((a, keys[:half]), (b, keys[half:])):
-            send_in_lockstep(stage.store, _in_pairs([stage.changes_of(key, node, node) for key in share]))
+            _send_in_lockstep(stage, _in_pairs([stage.changes_of(key, node, node) for key in share]))
     if stage.is_durable:
         stage.settle()
         stage.restart(*stage.nodes)
-        stage.store.moment = Event.RESTARTED_AFTER_RACE.of()
+        stage.course.moment = Event.RESTARTED_AFTER_RACE.of()
 
 
 def change_in_transit(stage: Stage, a: Node, _b: Node, c: Node) -> None:
@@ -113,7 +113,7 @@ def change_in_transit(stage: Stage, a: Node, _b: Node, c: Node) -> None:
         rows[row][0] = first
         rows[row + LAGS[lag_number]][1 + lag_number] = second
     with stage.short_round(Event.CHANGED_IN_TRANSIT.of(c)), stage.separate(c, cut=f"slow({LATENCY_MS})"):
-        send_in_lockstep(stage.store, rows, pause_real_s=ROW_PAUSE_REAL_S / stage.speed)
+        _send_in_lockstep(stage, rows, pause_real_s=ROW_PAUSE_REAL_S / stage.timing.speed)
 
 
 def during_repair(stage: Stage, a: Node, _b: Node, c: Node) -> None:
@@ -135,12 +135,12 @@ def during_repair(stage: Stage, a: Node, _b: Node, c: Node) -> None:
         with stage.short_round(event.of(c)):
             with take_away(c):
                 _expect_write(stage, stage.accepting(a), f"without {c.name}")
-                send_in_lockstep(stage.store, _in_pairs([[change] for change in firsts]))
+                _send_in_lockstep(stage, _in_pairs([[change] for change in firsts]))
                 stage.wait(FAILED_REPLICATION_WAIT)
             _expect_write(
                 stage, stage.accepting(c), f"after the return of {c.name}; raise within_s=", Case.MISSED_ROUND
             )
-            send_in_lockstep(stage.store, _in_pairs([[change] for change in seconds]))
+            _send_in_lockstep(stage, _in_pairs([[change] for change in seconds]))
         stage.settle()
 
 
@@ -162,25 +162,25 @@ def overtaken_change(stage: Stage, a: Node, _b: Node, c: Node) -> None:
     one_node_races = _firsts_and_seconds(stage, _prepare(stage, ONE_NODE_RACES, count=CLIENTS), c, c)
     with (
         stage.short_round(Event.OVERTAKEN.of(c)),
-        ClientThreads(stage.store) as threads,
+        ClientThreads(stage.client) as threads,
         stage.cut(c, stage.others(c), "lose_requests") as cut,
     ):
         began = monotonic()
         firsts, seconds = two_node_races
         for first in firsts:
-            start_client(threads, [first])
+            threads.send([first])
         stage.wait(HEAD_START)
-        start_client(threads, seconds)
+        threads.send(seconds)
         threads.await_end(stage.real_s(TIMEOUT_MAX))
         timeout_real_s = monotonic() - began
 
         firsts, seconds = one_node_races
         for first in firsts:
-            start_client(threads, [first])
-        stage.store.run_for(HEAL_AT_TIMEOUT_SHARE * timeout_real_s)
+            threads.send([first])
+        stage.timing.run_for(HEAL_AT_TIMEOUT_SHARE * timeout_real_s)
         cut.heal()
-        start_client(threads, seconds)
-        threads.await_end(stage.store.for_real_s)
+        threads.send(seconds)
+        threads.await_end(stage.timing.for_real_s)
 
 
 def steady_load(stage: Stage, a: Node, _b: Node, c: Node) -> None:
@@ -193,58 +193,61 @@ def steady_load(stage: Stage, a: Node, _b: Node, c: Node) -> None:
     This finds a compaction, a snapshot or its installation that drops a change which is under way. Most keys
     get only one change, because a second would cover the loss of the first.
     """
-    store = stage.store
-    stories = store.keys.select(STREAM_STORIES) or STREAM_STORIES[:1]
-    keys = map(store.keys.new, islice(cycle(stories), stage.backlog_keys // 2))
+    stories = stage.keys.select(STREAM_STORIES) or STREAM_STORIES[:1]
+    keys = map(stage.keys.new, islice(cycle(stories), stage.backlog_keys // 2))
     backlog = [stage.changes_of(key, a, a) for key in keys]
     creates = [changes[0] for changes in backlog]
     later_changes = [change for changes in backlog for change in changes[1:]]
     pause_real_s = stage.real_s(LOAD_PAUSE)
     with stage.short_round(Event.STEADY_LOAD.of(c)), stage.separate(c) as cut:
         _expect_write(stage, stage.accepting(a), f"without {c.name}")  # It may have to notice the cut first.
-        with ClientThreads(store) as threads:
+        with ClientThreads(stage.client) as threads:
             for client in range(CLIENTS):
-                start_client(threads, creates[client::CLIENTS])
-            threads.await_end(store.for_real_s)
-        with ClientThreads(store) as threads:
-            start_client(threads, later_changes[:LOAD_CHANGES], pause_real_s=pause_real_s)
+                threads.send(creates[client::CLIENTS])
+            threads.await_end(stage.timing.for_real_s)
+        with ClientThreads(stage.client) as threads:
+            threads.send(later_changes[:LOAD_CHANGES], pause_real_s=pause_real_s)
             for node in (a, c):
-                start_client(threads, _new_creates(stage, node), pause_real_s=pause_real_s)
-            start_client(threads, _new_creates(stage, a))  # It has no pause, in case the window is narrow.
+                threads.send(_new_creates(stage, node), pause_real_s=pause_real_s)
+            threads.send(_new_creates(stage, a))  # It has no pause, in case the window is narrow.
             cut.heal()
             stage.wait(CATCH_UP_MIN)  # A read may show a value that the node itself still lacks.
             _await_any_value(stage, c, creates[-CLIENTS:])
             stage.wait(LOAD_AFTER_CATCH_UP)
 
 
+def _send_in_lockstep(stage: Stage, rows: Sequence[Row], *, pause_real_s: float = 0.0) -> None:
+    with in_lockstep(stage.client, stage.verdict, rows, pause_real_s=pause_real_s):
+        pass
+
+
 def _expect_write(stage: Stage, node: Node, situation: str, case: Case = Case.DETAIL) -> None:
     """Wait until a node has accepted a write. In a fault, a store that needs all nodes accepts none."""
     if not stage.await_write([node]):
-        waited = stage.store.format_duration(stage.store.within_real_s)
-        stage.store.verdict.observe(case, f"{node.name} took no write within {waited} {situation}")
+        waited = stage.timing.format_duration(stage.timing.within_real_s)
+        stage.verdict.observe(case, f"{node.name} took no write within {waited} {situation}")
 
 
 def _new_creates(stage: Stage, node: Node) -> Iterator[Change]:
     """Yield writes of new keys. Each key is made only when it is sent, because the check reads all keys."""
     for _ in range(LOAD_CHANGES):
-        yield from stage.changes_of(stage.store.keys.new(STREAM_STORIES[0]), node, node)
+        yield from stage.changes_of(stage.keys.new(STREAM_STORIES[0]), node, node)
 
 
 def _await_any_value(stage: Stage, node: Node, creates: Sequence[Change]) -> None:
     """Give a node some time to show one of some new keys. The store may have refused the others."""
-    store = stage.store
 
     def shows_any() -> bool:
-        outcomes = (store.replicas.read_key(node.name, create.key) for create in creates)
+        outcomes = (stage.client.replicas.read_key(node.name, create.key) for create in creates)
         return any(kind is Kind.OK and shown is not None for kind, shown in outcomes)
 
     within_real_s = stage.real_s(CATCH_UP_WAIT)
-    store.poll(f"{node.name} to catch up", shows_any, within_real_s, every_real_s=QUICK_POLL_REAL_S)
+    stage.timing.poll(f"{node.name} to catch up", shows_any, within_real_s, every_real_s=QUICK_POLL_REAL_S)
 
 
 def _prepare(stage: Stage, stories: Sequence[Story], count: int = KEYS) -> list[str]:
     """Return so many keys with their first values, for the selected ones of some stories in turn."""
-    return stage.prepare_keys(islice(cycle(stage.store.keys.select(stories)), count))
+    return stage.prepare_keys(islice(cycle(stage.keys.select(stories)), count))
 
 
 def _firsts_and_seconds(

@@ -21,8 +21,8 @@ from cutheal.harness.cluster.replication.staging.stage import (
     Round,
     Stage,
 )
-from cutheal.harness.cluster.replication.store.checked_store import PATIENCE_GROWTH
 from cutheal.harness.cluster.replication.store.data_files import Files, describe_files, has_data_files
+from cutheal.harness.cluster.replication.timing import PATIENCE_GROWTH
 from cutheal.harness.programs.protocol import Capability
 from cutheal.verdicts import Case
 
@@ -97,11 +97,11 @@ class _Victim:
 
     def __init__(self, stage: Stage, node: Node, batch: Sequence[str], cuts: ExitStack) -> None:
         self._stage = stage
-        self._store = stage.store
+        self._timing = stage.timing
         self._node = node
         self._cuts = cuts
         self._cut = cuts.enter_context(stage.separate(node))
-        self._latency_real_s = _latency_ms(stage) / 1000 / stage.speed
+        self._latency_real_s = _latency_ms(stage) / 1000 / stage.timing.speed
         self.can_miss_changes = True
         """False if the store has taken no write without the node, for as long as `within_s`."""
         step = max(1, len(batch) // (WATCHED_KEYS - 1))
@@ -119,16 +119,16 @@ class _Victim:
     def kill_after(self, *, latencies: float) -> None:
         """Kill the node after a multiple of the links' latency."""
         self._reconnect()
-        self._store.run_for(latencies * self._latency_real_s)
+        self._timing.run_for(latencies * self._latency_real_s)
         self._restart_cut_off()
 
     def kill_at_progress(self) -> bool:
         """Kill the node as soon as it shows a further change. Return whether it has shown one in time."""
         self._reconnect()
-        has_progressed = self._store.poll(
+        has_progressed = self._timing.poll(
             f"{self._node.name} to catch up",
             lambda: any(map(self._has_caught_up_on, self._outdated)),
-            self._store.within_real_s if self._store.attempt else self._store.for_real_s,
+            self._timing.within_real_s if self._timing.retry.attempt else self._timing.for_real_s,
             every_real_s=READ_POLL_REAL_S,
         )
         if has_progressed:
@@ -137,7 +137,7 @@ class _Victim:
 
     def observe_miss(self) -> None:
         """Say that `kill_at_progress` has found no moment."""
-        name, verdict = self._node.name, self._store.verdict
+        name, verdict = self._node.name, self._stage.verdict
         if self.can_miss_changes:
             text = f"{name} did not begin to catch up in time to be killed at that moment; raise within_s="
             verdict.observe(Case.MISSED_ROUND, text)
@@ -178,7 +178,7 @@ class _Victim:
         return self._await_write(before, self._stage.real_s(FILE_WRITE_WAIT))
 
     def _await_write(self, before: Files, within_real_s: float) -> bool:
-        return self._store.poll(
+        return self._timing.poll(
             f"{self._node.name} to write to its files",
             lambda: describe_files(self._node.data_dir) != before,
             within_real_s,
@@ -187,11 +187,11 @@ class _Victim:
 
     def _has_caught_up_on(self, key: str) -> bool:
         """Return whether the node shows another value for a key than before its cut."""
-        kind, shown = self._store.replicas.read_key(self._node.name, key)
-        if kind is not Kind.OK or shown == self._store.agreed.values.get(key):
+        kind, shown = self._stage.client.replicas.read_key(self._node.name, key)
+        if kind is not Kind.OK or shown == self._stage.check.agreed.values.get(key):
             return False
         # A node may empty itself at first.
-        return shown is not None or DELETE in self._store.keys.stories[key].here
+        return shown is not None or DELETE in self._stage.keys.stories[key].here
 
 
 @contextmanager
@@ -200,7 +200,7 @@ def _catching_up(stage: Stage, a: Node, b: Node, c: Node, key_count: int) -> Ite
     batch = stage.prepare_bulk(key_count)
     with stage.short_round(Event.KILLED_IN_CATCH_UP.of(c, key_count)), ExitStack() as cuts:
         victim = _Victim(stage, c, batch, cuts)
-        if stage.store.attempt:  # The others may have to notice the cut first.
+        if stage.timing.retry.attempt:  # The others may have to notice the cut first.
             victim.can_miss_changes = stage.await_write([a, b], overlap=False) is not None
         stage.play(batch, a, b)
         if not stage.is_durable:  # Otherwise a kill would excuse the loss of these changes.
@@ -211,7 +211,7 @@ def _catching_up(stage: Stage, a: Node, b: Node, c: Node, key_count: int) -> Ite
 
 
 def _latency_ms(stage: Stage) -> int:
-    return int(LATENCY_MS / PATIENCE_GROWTH**stage.store.attempt)
+    return int(LATENCY_MS / PATIENCE_GROWTH**stage.timing.retry.attempt)
 
 
 def _stores_in_files(stage: Stage, node: Node) -> bool:

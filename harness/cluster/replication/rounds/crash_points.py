@@ -39,15 +39,14 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
     This finds two steps on disk that are in the wrong order, or that have to be one. With `power_loss`, it
     also finds a change that is acknowledged before it is synced.
     """
-    store = stage.store
     budget_real_s, part = stage.points.budget_real_s, stage.points.part
-    points = store.parts.crash_points(power_loss=power_loss, budget_real_s=budget_real_s, part=part)
+    points = stage.store.parts.crash_points(power_loss=power_loss, budget_real_s=budget_real_s, part=part)
     is_recorded = False
     try:
         with points:
             _change_few_keys(stage, points.run, a, b)
             _small_catch_up(stage, points.run, a, b, c)
-            load_keys = load.new_load_keys(store, MANY_CHANGES, LOAD_KEYS_PER_CLIENT)
+            load_keys = load.new_load_keys(stage.client, MANY_CHANGES, LOAD_KEYS_PER_CLIENT)
             _large_catch_up(stage, points.run, a, c, load_keys)
             if not _fail_over(stage, points.run, b, c):  # That ends with a restart of the old leader.
                 _restart(stage, points.run, a)
@@ -57,17 +56,17 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
     except FaultNotApplied as error:
         if not is_recorded:  # It is about a cut, and not about an empty recording.
             raise
-        store.verdict.observe(Case.OUTSIDE_STATE, str(error))
+        stage.verdict.observe(Case.OUTSIDE_STATE, str(error))
         return
     # A write that is acknowledged too early is lost at the most common kind of point, which would come last.
     points.run.try_end_first()
-    try_all_points(store, points.run)
+    try_all_points(stage.check, points.run)
 
 
 def _change_few_keys(stage: Stage, run: CrashPointRun, here: Node, there: Node) -> None:
     run.label("while clients were writing")
     batch = stage.prepare_bulk(FEW_KEYS)
-    with stage.short_round(stage.store.moment):
+    with stage.short_round(stage.course.moment):
         stage.play(batch, here, there)
     stage.settle()
 
@@ -84,13 +83,14 @@ def _small_catch_up(stage: Stage, run: CrashPointRun, a: Node, b: Node, c: Node)
 
 def _large_catch_up(stage: Stage, run: CrashPointRun, a: Node, c: Node, keys: load.LoadKeys) -> None:
     """Send the load to `a` while `c` is cut off. What does not fit into its time is left out."""
-    store = stage.store
     stage.await_writers()
     with stage.short_round(Event.CUT_OFF_WITH_BACKLOG.of(c)), stage.separate(c):
         run.label("while {node} was cut off, under load", c)
         writer = stage.await_write([stage.accepting(a)]) or a  # It may have to notice the cut first.
-        sent = load.send_small_changes(store, writer, keys, load.BACKLOG_CHANGES)
-        load.note_if_too_small(store, sent, "the large catch-up may have been too small for a snapshot")
+        sent = load.send_small_changes(stage.client, writer, keys, load.BACKLOG_CHANGES)
+        load.note_if_too_small(
+            stage.verdict, sent, "the large catch-up may have been too small for a snapshot"
+        )
         run.label("while {node} was catching up on a backlog", c, is_catching_up=True)
     stage.settle()
 
@@ -98,15 +98,15 @@ def _large_catch_up(stage: Stage, run: CrashPointRun, a: Node, c: Node, keys: lo
 def _restart(stage: Stage, run: CrashPointRun, node: Node) -> None:
     run.label("while {node} was restarting", node, is_catching_up=True)
     stage.restart(node)
-    stage.store.moment = Event.RESTARTED.of(node)
+    stage.course.moment = Event.RESTARTED.of(node)
     stage.settle()
 
 
 def _last_burst(stage: Stage, run: CrashPointRun, a: Node, keys: load.LoadKeys) -> None:
     stage.await_writers()
     run.label("while clients were writing")
-    with stage.short_round(stage.store.moment):
-        load.send_small_changes(stage.store, stage.accepting(a), keys, BURST_CHANGES)
+    with stage.short_round(stage.course.moment):
+        load.send_small_changes(stage.client, stage.accepting(a), keys, BURST_CHANGES)
 
 
 def _fail_over(stage: Stage, run: CrashPointRun, b: Node, c: Node) -> bool:
@@ -114,10 +114,10 @@ def _fail_over(stage: Stage, run: CrashPointRun, b: Node, c: Node) -> bool:
 
     It is left out if it needs an operator, or if it would lose changes by the store's design.
     """
-    store, leadership = stage.store, stage.leadership
-    declared = store.choice.declared
+    leadership = stage.leadership
+    declared = stage.store.choice.declared
     may_lose = declared and ("failover" in declared.known_losses or "failover" in declared.ruled_out)
-    if may_lose or leadership.has_operator or len(store.writers) == 1:
+    if may_lose or leadership.has_operator or len(stage.store.writers) == 1:
         return False
     stage.await_writers()
     leader = leadership.leader(stage.nodes)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from cutheal.harness.checkers import Outcome
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
-from cutheal.harness.cluster.replication.clients.concurrent_writes import Row, in_lockstep, start_client
+from cutheal.harness.cluster.replication.clients.concurrent_writes import Row, in_lockstep
 from cutheal.harness.cluster.replication.judging.moments import Event
 from cutheal.harness.cluster.replication.rules.stories import LEADER_CREATE, LEADER_DELETE, LEADER_UPDATE
 from cutheal.harness.cluster.replication.staging.stage import Round, Stage
@@ -57,21 +57,20 @@ def pending_writes(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
     early, last = changes[:-1], changes[-1:]
 
     def count_unacknowledged() -> int:
-        writes = (write for key in keys for write in stage.store.history.subhistory(key) if write.f != "read")
-        return sum(write.outcome is not Outcome.OK for write in writes)
+        return sum(write.outcome is not Outcome.OK for key in keys for write in stage.client.changes_of(key))
 
     with (
         stage.short_round(Event.PENDING_WRITES.of(a)),
-        ClientThreads(stage.store) as threads,
+        ClientThreads(stage.client) as threads,
         stage.separate(a),
     ):
         for share in (early[::2], early[1::2]):
-            start_client(threads, share, pause_real_s=stage.real_s(CLIENT_PAUSE))
+            threads.send(share, pause_real_s=stage.real_s(CLIENT_PAUSE))
         if successor := await_successor(stage, a):
             filled = 0
             while filled <= count_unacknowledged() and require_successor_write(stage, successor, a):
                 filled += 1
-            start_client(threads, last)
+            threads.send(last)
             stage.wait(APPEND_WAIT)
 
 
@@ -87,13 +86,13 @@ def restart_after_repair(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
     keys = stage.prepare_keys([LEADER_DELETE])
     with stage.short_round(Event.ONE_STALE_CHANGE.of(a)):
         cut = stage.separate(a)
-        with in_lockstep(stage.store, _rows(stage, keys, a, clients=1)), cut:
+        with in_lockstep(stage.client, stage.verdict, _rows(stage, keys, a, clients=1)), cut:
             await_successor(stage, a)
             stage.wait(REPLICATION_WAIT)
             stage.look_across(a)
     stage.settle()
     stage.restart(a)
-    stage.store.moment = Event.RESTARTED_AFTER_REPAIR.of(a)
+    stage.course.moment = Event.RESTARTED_AFTER_REPAIR.of(a)
 
 
 def longer_stale_log(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
@@ -110,7 +109,7 @@ def longer_stale_log(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
         return
     keys = stage.prepare_keys([LEADER_UPDATE, LEADER_DELETE, *[LEADER_CREATE] * 4])
     with stage.short_round(Event.LONGER_STALE_LOG.of(a)), stage.separate(a) as cut:
-        with in_lockstep(stage.store, _rows(stage, keys, a, clients=6)):
+        with in_lockstep(stage.client, stage.verdict, _rows(stage, keys, a, clients=6)):
             # Overlapping attempts could all succeed, and make the newer log the longer one too.
             successor = await_successor(stage, a, overlap=False)
         if successor:
@@ -133,7 +132,9 @@ def kill_under_load(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
     with (
         stage.short_round(Event.KILLED_UNDER_LOAD.of(a)),
         stage.cut(a, stage.others(a), SLOW) as slow,
-        in_lockstep(stage.store, rows, pause_real_s=stage.real_s(LOAD_PAUSE), ends_with_block=True),
+        in_lockstep(
+            stage.client, stage.verdict, rows, pause_real_s=stage.real_s(LOAD_PAUSE), ends_with_block=True
+        ),
     ):
         stage.wait(LOAD_DURATION)
         with stage.down(a):

@@ -10,16 +10,14 @@ from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients import load
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
-from cutheal.harness.cluster.replication.clients.concurrent_writes import start_client
 from cutheal.harness.cluster.replication.clients.large_values import KB_BYTES, SIZES_KB, new_label
-from cutheal.harness.cluster.replication.clients.sample_writes import Sample, refused_samples
+from cutheal.harness.cluster.replication.clients.sample_writes import Sample
 from cutheal.harness.cluster.replication.judging.moments import Event
 from cutheal.harness.cluster.replication.judging.rejoin import await_started
 from cutheal.harness.cluster.replication.judging.slow_catch_up import await_catch_up
-from cutheal.harness.cluster.replication.rules.keys import Change
+from cutheal.harness.cluster.replication.rules.keys import Change, Keys
 from cutheal.harness.cluster.replication.rules.stories import LARGE_VALUES, MANY_CHANGES
 from cutheal.harness.cluster.replication.staging.stage import REPLICATION_ATTEMPT, Round, Stage
-from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
 from cutheal.harness.programs.wrapped_errors import is_error_of
 from cutheal.verdicts import Case
 
@@ -58,19 +56,18 @@ def large_values_in_short_cuts(stage: Stage, a: Node, _b: Node, c: Node) -> None
 
     This finds a count of the bytes in flight that a failed attempt does not decrease again.
     """
-    store = stage.store
     stage.large_sizes_kb = _accepted_sizes_kb(stage)
     if not stage.large_sizes_kb:
         return
-    writer, keys = stage.accepting(a), [store.keys.new(LARGE_VALUES) for _ in range(LARGE_KEYS_PER_CLIENT)]
-    with stage.short_round(Event.LARGE_VALUES_CUT.of(c)), ClientThreads(store) as threads:
-        values = _large_writes(store, writer, keys, stage.large_sizes_kb)
-        start_client(threads, values, pause_real_s=stage.real_s(LARGE_VALUE_PAUSE))
+    writer, keys = stage.accepting(a), [stage.keys.new(LARGE_VALUES) for _ in range(LARGE_KEYS_PER_CLIENT)]
+    with stage.short_round(Event.LARGE_VALUES_CUT.of(c)), ClientThreads(stage.client) as threads:
+        values = _large_writes(stage.keys, writer, keys, stage.large_sizes_kb)
+        threads.send(values, pause_real_s=stage.real_s(LARGE_VALUE_PAUSE))
         for cut in SHORT_CUTS:
             stage.wait(CUT_GAP)
             with stage.separate(c, cut=cut):
                 stage.wait(CUT_DURATION)
-    await_catch_up(store, c, source=writer, watched=keys, since=monotonic())
+    await_catch_up(stage.check, c, source=writer, watched=keys, since=monotonic())
 
 
 def long_absence(stage: Stage, a: Node, b: Node, c: Node) -> None:
@@ -82,46 +79,44 @@ def long_absence(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
     This finds a replica that cannot catch up once the log is gone, and a snapshot that large values break.
     """
-    store = stage.store
     ordinary_keys = stage.prepare_bulk(ORDINARY_KEYS)
-    small_keys = load.new_load_keys(store, MANY_CHANGES, SMALL_KEYS_PER_CLIENT)
-    large_keys = load.new_load_keys(store, LARGE_VALUES, LARGE_KEYS_PER_CLIENT)
+    small_keys = load.new_load_keys(stage.client, MANY_CHANGES, SMALL_KEYS_PER_CLIENT)
+    large_keys = load.new_load_keys(stage.client, LARGE_VALUES, LARGE_KEYS_PER_CLIENT)
     # These are other keys, because a new change of a key would repair an old one that the node has lost.
-    late_keys = load.new_load_keys(store, MANY_CHANGES, 1)
-    with stage.short_round(Event.DOWN.of(c)), ClientThreads(store) as late_clients:
+    late_keys = load.new_load_keys(stage.client, MANY_CHANGES, 1)
+    with stage.short_round(Event.DOWN.of(c)), ClientThreads(stage.client) as late_clients:
         with stage.down(c):
             writer = stage.await_write([a, b], overlap=False) or a  # They may have to notice the kill first.
             stage.play(ordinary_keys, writer, b)
             missed = _send_backlog(stage, writer, small_keys, large_keys)
             if stage.leadership.has_shards:
                 missed = f"its share of {missed}"
-            _do_housekeeping(store)
-            store.moment = Event.FAR_BEHIND.of(c, missed)
+            _do_housekeeping(stage)
+            stage.course.moment = Event.FAR_BEHIND.of(c, missed)
             for keys in late_keys:
-                changes = load.small_changes(store, writer, keys)
-                start_client(late_clients, changes, pause_real_s=stage.real_s(RETURN_PAUSE))
+                changes = load.small_changes(stage.client, writer, keys)
+                late_clients.send(changes, pause_real_s=stage.real_s(RETURN_PAUSE))
         started_at = monotonic()
         _await_late_change(stage, c, late_keys[0][0])
-    await_started(store, [c])
+    await_started(stage.check, [c])
     watched = [
         *small_keys[0][::WATCH_EVERY],
         *small_keys[-1][::-WATCH_EVERY],
         large_keys[0][0],
         late_keys[0][0],
     ]
-    await_catch_up(store, c, source=writer, watched=watched, since=started_at)
-    duration = store.format_duration(monotonic() - started_at)
-    store.verdict.observe(
+    await_catch_up(stage.check, c, source=writer, watched=watched, since=started_at)
+    duration = stage.timing.format_duration(monotonic() - started_at)
+    stage.verdict.observe(
         Case.DETAIL, f"{c.name} had missed {missed}, and had caught up {duration} after its start"
     )
 
 
 def _accepted_sizes_kb(stage: Stage) -> list[int]:
     """Return the sizes of values that some node stores without a fault."""
-    store = stage.store
-    samples = {f"{size_kb} KB": Sample(value=new_label(store.keys, size_kb)) for size_kb in SIZES_KB}
-    if refused := refused_samples(store, stage.await_writers(), samples):
-        store.verdict.observe(
+    samples = {f"{size_kb} KB": Sample(value=new_label(stage.keys, size_kb)) for size_kb in SIZES_KB}
+    if refused := stage.refused_samples(samples):
+        stage.verdict.observe(
             Case.DETAIL,
             f"values of {join_words(list(refused))} were left out, because the node that is sent them "
             "refuses or alters them, or is too slow",
@@ -131,39 +126,38 @@ def _accepted_sizes_kb(stage: Stage) -> list[int]:
 
 
 def _large_writes(
-    store: CheckedStore, writer: Node, keys: Sequence[str], sizes_kb: Sequence[int]
+    all_keys: Keys, writer: Node, keys: Sequence[str], sizes_kb: Sequence[int]
 ) -> Iterator[Change]:
     """Yield writes of some keys and some sizes in turn, without end."""
     for key, size_kb in zip(cycle(keys), cycle(sizes_kb), strict=False):
-        yield Change(writer.name, key, new_label(store.keys, size_kb))
+        yield Change(writer.name, key, new_label(all_keys, size_kb))
 
 
 def _send_backlog(stage: Stage, writer: Node, small_keys: load.LoadKeys, large_keys: load.LoadKeys) -> str:
     """Send the small changes and then the large values, and describe what has been acknowledged."""
-    store = stage.store
-    small = load.send_small_changes(store, writer, small_keys, load.BACKLOG_CHANGES)
-    load.note_if_too_small(store, small, "the backlog may have been too small for a snapshot")
+    small = load.send_small_changes(stage.client, writer, small_keys, load.BACKLOG_CHANGES)
+    load.note_if_too_small(stage.verdict, small, "the backlog may have been too small for a snapshot")
     description = f"{small.acknowledged:,} changes"
     if not stage.large_sizes_kb:
         return description
     size_kb = max(stage.large_sizes_kb)
-    clients = [_large_writes(store, writer, keys, [size_kb]) for keys in large_keys]
-    large = load.send_load(store, writer, clients, VOLUME_KB // size_kb)
+    clients = [_large_writes(stage.keys, writer, keys, [size_kb]) for keys in large_keys]
+    large = load.send_load(stage.client, writer, clients, VOLUME_KB // size_kb)
     problem = "the backlog may have been too small to outgrow a log"
-    load.note_if_too_small(store, large, problem, f"values of {size_kb} KB")
+    load.note_if_too_small(stage.verdict, large, problem, f"values of {size_kb} KB")
     return f"{description} and {large.acknowledged * size_kb / KB_BYTES:.1f} MB"
 
 
-def _do_housekeeping(store: CheckedStore) -> None:
+def _do_housekeeping(stage: Stage) -> None:
     """Let each running node do at once what it would do after some time anyway, if its system says how."""
-    declared = store.choice.declared
+    declared = stage.store.choice.declared
     if not (declared and declared.housekeeping):
         return
     housekeeping, errors = declared.housekeeping, []
 
     def is_done_on(node: Node) -> bool:
         try:
-            store.replicas.guarded(f"housekeeping on {node.name}", partial(housekeeping, node))
+            stage.client.replicas.guarded(f"housekeeping on {node.name}", partial(housekeeping, node))
         except Exception as error:
             if not is_error_of(error, node.program.no_answer):
                 raise
@@ -171,9 +165,9 @@ def _do_housekeeping(store: CheckedStore) -> None:
             return False
         return True
 
-    for node in (node for node in store.nodes if node.is_running):
-        if not store.poll(f"the housekeeping of {node.name}", partial(is_done_on, node), store.within_real_s):
-            store.verdict.observe(
+    for node in (node for node in stage.nodes if node.is_running):
+        if not stage.timing.poll(f"the housekeeping of {node.name}", partial(is_done_on, node)):
+            stage.verdict.observe(
                 Case.MISSED_ROUND,
                 "the housekeeping failed, so the log may not have been shortened; look into its error",
                 excerpt(errors[-1], LINE_CHARS_MAX),
@@ -185,13 +179,12 @@ def _await_late_change(stage: Stage, node: Node, key: str) -> None:
 
     A timeout is no finding, because the node may only be slow. The clients then stop, to let it catch up.
     """
-    store = stage.store
 
     def shows_value() -> bool:
-        kind, value = store.replicas.read_key(node.name, key)
+        kind, value = stage.client.replicas.read_key(node.name, key)
         return kind is Kind.OK and value is not None
 
-    if store.poll(f"{node.name} to catch up", shows_value, store.within_real_s):
+    if stage.timing.poll(f"{node.name} to catch up", shows_value):
         stage.wait(REPLICATION_ATTEMPT)
 
 

@@ -11,7 +11,6 @@ from itertools import cycle, islice
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
-from cutheal.harness.cluster.replication.clients.concurrent_writes import start_client
 from cutheal.harness.cluster.replication.judging.moments import Event, Moment
 from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import LONG_CUT_STORIES
@@ -40,8 +39,8 @@ def leader_alone(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     This finds a leader that gives up waiting for its replicas, and acknowledges changes alone. It also finds
     a tombstone that expires before the old leader has seen it.
     """
-    store, leadership = stage.store, stage.leadership
-    can_fail_over = len(store.writers) > 1 and not leadership.why_no_failover()
+    leadership = stage.leadership
+    can_fail_over = len(stage.store.writers) > 1 and not leadership.why_no_failover()
     changes = _prepare_changes(stage, leadership.shard_of(a))
     with _long_cut(stage, Event.CUT_OFF.of(a), [[a], stage.others(a)], changes):
         stage.look_across(b)
@@ -78,8 +77,8 @@ def even_split(stage: Stage, a: Node, _b: Node, c: Node) -> None:
 def _await_write_without(stage: Stage, killed: Node, running: Sequence[Node]) -> None:
     """Wait until the running nodes have noticed a kill, so that each half is half of the members."""
     if not stage.await_write(running):
-        waited = stage.store.format_timeout(stage.store.within_real_s)
-        stage.store.verdict.observe(
+        waited = stage.timing.format_timeout(stage.timing.within_real_s)
+        stage.verdict.observe(
             Case.DETAIL,
             f"no node took a write within {waited} while {killed.name} was down, so the nodes may not have "
             "seen the split as even; raise within_s=, unless a write needs all nodes",
@@ -89,14 +88,14 @@ def _await_write_without(stage: Stage, killed: Node, running: Sequence[Node]) ->
 def _prepare_changes(stage: Stage, nodes: Sequence[Node]) -> dict[Node, list[Change]]:
     """Return the changes for each of some nodes that takes writes. No key is changed twice."""
     writers = [node for node in nodes if node.name in stage.store.writers]
-    stories = list(islice(cycle(stage.store.keys.select(LONG_CUT_STORIES)), CHANGES_PER_CLIENT))
+    stories = list(islice(cycle(stage.keys.select(LONG_CUT_STORIES)), CHANGES_PER_CLIENT))
     keys = stage.prepare_keys(stories * len(writers))
     # `Stage.changes_of` would spare the followers that refuse writes, which may accept them during the cut.
     return {
         node: [
             Change(node.name, key, value)
             for key in keys[number * len(stories) : (number + 1) * len(stories)]
-            for value in stage.store.keys.new_values(key, stage.store.keys.stories[key].here)
+            for value in stage.keys.new_values(key, stage.keys.stories[key].here)
         ]
         for number, node in enumerate(writers)
     }
@@ -107,15 +106,14 @@ def _long_cut(
     stage: Stage, moment: Moment, sides: Sequence[Sequence[Node]], changes: Mapping[Node, Sequence[Change]]
 ) -> Iterator[None]:
     """Separate two sides while clients send changes. The block runs at the end, before the heal."""
-    store = stage.store
     with stage.short_round(moment), stage.partition(*sides):
         began = monotonic()
-        with ClientThreads(store) as threads:
+        with ClientThreads(stage.client) as threads:
             for of_node in changes.values():
-                start_client(threads, of_node, pause_real_s=stage.real_s(CLIENT_PAUSE))
+                threads.send(of_node, pause_real_s=stage.real_s(CLIENT_PAUSE))
             stage.wait(CUT_DURATION)
         yield
-    store.note_end_of_fault(moment, began)
+    stage.note_end_of_fault(moment, began)
 
 
 ROUNDS: tuple[Round, ...] = (leader_alone, even_split)

@@ -1,6 +1,6 @@
 """Remembers what the nodes last agreed on, and decides when a key need not be read again."""
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 
 from cutheal.harness.cluster.replication.rules.contents import Contents
 
@@ -22,6 +22,10 @@ class Agreed:
         """Record that all nodes have just returned a value for a key."""
         self.values[key], self.change_counts[key] = value, change_count
         self._fingerprints[key] = _fingerprint(contents, key, value)
+
+    def with_values(self, keys: Iterable[str]) -> list[str]:
+        """Return those of some keys that the nodes have agreed to be present."""
+        return [key for key in keys if self.values.get(key) is not None]
 
     def is_proved_unchanged(self, key: str, contents: Contents) -> bool:
         """Return whether contents without differences show that a key still has its agreed value.

@@ -1,27 +1,29 @@
 """The steps from which the rounds of all scenarios are made."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from itertools import cycle, islice
 
 from cutheal.clock import monotonic
 from cutheal.harness.checkers import Outcome
+from cutheal.harness.cluster.checks.replica_reads import longest_fault_real_s
 from cutheal.harness.cluster.crash_points.selection import PointSelection
 from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
 from cutheal.harness.cluster.replication.clients.player import Player
+from cutheal.harness.cluster.replication.clients.sample_writes import Sample, refused_samples
 from cutheal.harness.cluster.replication.clients.write_probe import WriteProbe
 from cutheal.harness.cluster.replication.judging.agreement import await_changes, await_recovery
 from cutheal.harness.cluster.replication.judging.changes import await_writers, make_changes
+from cutheal.harness.cluster.replication.judging.check import Check
 from cutheal.harness.cluster.replication.judging.evidence import look_across_partition
 from cutheal.harness.cluster.replication.judging.moments import Moment
 from cutheal.harness.cluster.replication.judging.wipes import WipeAudit
 from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import BULK_FILLER, BULK_STORIES, STORIES, Story
-from cutheal.harness.cluster.replication.staging.unusual_data import unusual_batches
-from cutheal.harness.cluster.replication.store.checked_store import POLL_REAL_S, CheckedStore
 from cutheal.harness.cluster.replication.store.leadership import Leadership
+from cutheal.harness.cluster.replication.timing import POLL_REAL_S
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.topology import Grudge
 from cutheal.harness.programs.protocol import View
@@ -52,16 +54,16 @@ Round = Callable[["Stage", Node, Node, Node], None]
 class Stage:
     """Injects faults into a store, and plays stories on it. A *batch* is a list of keys with stories."""
 
-    def __init__(self, store: CheckedStore, points: PointSelection, backlog_keys: int = BACKLOG_KEYS) -> None:
-        self.store = store
+    def __init__(self, check: Check, points: PointSelection, backlog_keys: int = BACKLOG_KEYS) -> None:
+        self.check = check
+        self.store, self.timing, self.client = check.store, check.timing, check.client
+        self.verdict, self.course, self.keys = check.verdict, check.course, check.client.keys
         self.points = points
-        self.nodes = store.nodes
-        self.is_durable = store.promises.durable
-        self.leadership = Leadership(store)
-        self.wipe_audit = WipeAudit(store)
-        self.speed = store.parts.deployment.speed
+        self.is_durable = self.store.promises.durable
+        self.leadership = Leadership(self.store, self.client.replicas)
+        self.wipe_audit = WipeAudit(self.store, self.client, self.verdict)
         self.backlog_keys = backlog_keys
-        self.creator = store.writers[0]
+        self.creator = self.store.writers[0]
         """The node through which keys get their first value. The check sets it before each round."""
         self.deposed: Node | None = None
         """The leader that the current round replaces, if any. The check sets that too."""
@@ -71,53 +73,52 @@ class Stage:
         """All cuts so far, including those that have been healed."""
         self.large_sizes_kb: Sequence[int] = ()
         """The sizes of large values that the store accepts. The first round of `far_behind` finds them."""
-        self._accepting: Sequence[str] = store.writers
+        self._accepting: Sequence[str] = self.store.writers
         """The nodes that accepted a write in the last `await_writers`, which precedes every round."""
         self._round_start = 0
         """The number of operations before the current short round."""
         self._probe_threads: ClientThreads | None = None
         """The threads for overlapping probes. They exist only inside `short_round`."""
-        self._player = Player(store, store.replicas)
-        self._stories = store.keys.select(STORIES)
+        self._player = Player(self.store, self.client, self.verdict)
+        self._stories = self.keys.select(STORIES)
+
+    @property
+    def nodes(self) -> Sequence[Node]:
+        """The nodes of the store."""
+        return self.store.nodes
 
     # ---- keys ----
 
     def prepare(self) -> tuple[list[str], list[str]]:
         """Return two batches with every story, on whose first values the nodes have agreed."""
-        first, second = (list(map(self.store.keys.new, self._stories)) for _ in range(2))
-        self._create(first + second)
+        first, second = (list(map(self.keys.new, self._stories)) for _ in range(2))
+        self.create(first + second)
         return first, second
 
     def prepare_bulk(self, key_count: int) -> list[str]:
         """Like `prepare`, for one batch of many short stories."""
-        stories = self.store.keys.select(BULK_STORIES) or [BULK_FILLER]
-        return self._create(list(map(self.store.keys.new, islice(cycle(stories), key_count))))
+        stories = self.keys.select(BULK_STORIES) or [BULK_FILLER]
+        return self.create(list(map(self.keys.new, islice(cycle(stories), key_count))))
 
     def prepare_stream(self) -> list[str]:
         """Like `prepare`, for one batch that lasts through several faults, however few stories there are."""
-        return self._create(list(map(self.store.keys.new, islice(cycle(self._stories), 2 * len(STORIES)))))
-
-    def prepare_unusual(self) -> tuple[list[str], list[str]]:
-        """Like `prepare`, with those unusual keys and values that a node takes without a fault."""
-        first, second = unusual_batches(self.store, await_writers(self.store))
-        self._create(first + second)
-        return first, second
+        return self.create(list(map(self.keys.new, islice(cycle(self._stories), 2 * len(STORIES)))))
 
     def prepare_keys(self, stories: Iterable[Story]) -> list[str]:
         """Like `prepare`, for one batch with the selected ones of some stories. It sends no probe."""
-        keys = self.store.keys
-        batch = [keys.new(story, prefers=self._belongs_to_deposed) for story in keys.select(stories)]
-        return self._create(batch, self._accepting)
+        batch = [
+            self.keys.new(story, prefers=self._belongs_to_deposed) for story in self.keys.select(stories)
+        ]
+        return self.create(batch, self._accepting)
 
     def changes_of(self, key: str, here: Node, there: Node) -> list[Change]:
         """Return the changes of a key's story, for concurrent clients to send."""
-        keys = self.store.keys
-        story = keys.stories[key]
+        story = self.keys.stories[key]
         parts = ((self.accepting(here), story.here), (self.accepting(there), story.there))
         return [
             Change(node.name, key, value)
             for node, actions in parts
-            for value in keys.new_values(key, actions)
+            for value in self.keys.new_values(key, actions)
         ]
 
     def _belongs_to_deposed(self, key: str) -> bool:
@@ -126,13 +127,12 @@ class Stage:
             return True
         return self.leadership.leader([self.deposed], key) is self.deposed
 
-    def _create(self, batch: list[str], accepting: Sequence[str] = ()) -> list[str]:
+    def create(self, batch: list[str], accepting: Sequence[str] = ()) -> list[str]:
         """Write the first values of a batch, wait until all nodes show them, and return the batch."""
-        keys = self.store.keys
-        existing = [key for key in batch if not keys.stories[key].is_new]
-        changes = [Change(self.creator, key, keys.first_values[key]) for key in existing]
-        make_changes(self.store, changes, accepting or self.await_writers())
-        await_changes(self.store)
+        existing = [key for key in batch if not self.keys.stories[key].is_new]
+        changes = [Change(self.creator, key, self.keys.first_values[key]) for key in existing]
+        make_changes(self.check, changes, accepting or self.await_writers())
+        await_changes(self.check)
         return batch
 
     # ---- requests ----
@@ -144,8 +144,8 @@ class Stage:
     def play_without_fault(self, batch: Sequence[str], here: Node, there: Node) -> None:
         """Play stories to their end. No fault is active, so each change has to arrive sooner or later."""
         self.play(batch, here, there)
-        if not self.finish_stories(self.store.patience_real_s):
-            self.store.verdict.observe(
+        if not self.finish_stories(self.timing.patience_real_s):
+            self.verdict.observe(
                 Case.MISSED_ROUND, "some stories were cut short by slow replication; raise within_s="
             )
 
@@ -157,22 +157,28 @@ class Stage:
     def finish_stories(self, within_real_s: float | None = None) -> bool:
         """Play the second parts that wait for a change to arrive. Return whether all were played in time."""
         within_real_s = within_real_s or self.real_s(ARRIVAL_WAIT)
-        return self.store.poll("changes to arrive", self._player.play_waiting_stories, within_real_s)
+        return self.timing.poll("changes to arrive", self._player.play_waiting_stories, within_real_s)
 
     def read(self, batch: Sequence[str], *nodes: Node) -> None:
         """Read keys as a client does. That proves what a node has, and may cause a repair."""
-        self.store.replicas.read(batch, [node.name for node in nodes])
+        self.client.replicas.read(batch, [node.name for node in nodes])
 
     def delete_all(self, node: Node) -> None:
         """Delete all keys of the check."""
-        for key in self.store.keys.without_bulk():
+        for key in self.keys.without_bulk():
             self._player.sender.send(node.name, key, [None])
 
     def await_writers(self) -> list[str]:
         """Wait until the nodes accept writes as they did in the preflight, and return those that do."""
         self._player.begin_phase()
-        self._accepting = await_writers(self.store)
+        self._accepting = await_writers(self.check)
         return list(self._accepting)
+
+    def refused_samples(self, samples: Mapping[str, Sample]) -> dict[str, str]:
+        """Return a reason for each kind of data that the store does not accept without a fault."""
+        refused = refused_samples(self.client, self.await_writers(), samples)
+        self.check.contents.ignore_differences(self.check.look())
+        return refused
 
     def accepting(self, preferred: Node) -> Node:
         """Return a node that has accepted a write in `await_writers`, and if possible this one."""
@@ -184,11 +190,10 @@ class Stage:
 
         Attempts that overlap find that node sooner, but several of them may succeed.
         """
-        store = self.store
-        probe = WriteProbe(store, threads=self._probe_threads if overlap else None)
-        names = [node.name for node in nodes if node.name in store.writers]
-        name = probe.await_any(names, store.within_real_s, every_real_s=QUICK_POLL_REAL_S) if names else None
-        return store.parts.deployment.node(name) if name else None
+        probe = WriteProbe(self.client, threads=self._probe_threads if overlap else None)
+        names = [node.name for node in nodes if node.name in self.store.writers]
+        name = names and probe.await_any(names, self.timing.within_real_s, every_real_s=QUICK_POLL_REAL_S)
+        return self.store.parts.deployment.node(name) if name else None
 
     # ---- time ----
 
@@ -201,58 +206,74 @@ class Stage:
         3. Give the unavailable nodes another chance.
         4. Look whether a value has crossed a partition, count the changes, and end the fault.
         """
-        store, player = self.store, self._player
+        player = self._player
         with fault:
-            began, earlier_count = monotonic(), store.history.operation_count
+            began, earlier_count = monotonic(), self.client.history.operation_count
             cuts = [cut for cut in self.cuts if cut.ended is None]
             player.begin_phase()
             yield
             self.finish_stories()
-            store.run_for((player.sender.first_acknowledged_at or began) + store.for_real_s - monotonic())
+            end = (player.sender.first_acknowledged_at or began) + self.timing.for_real_s
+            self.timing.run_for(end - monotonic())
             # A node may accept writes only once it has noticed the fault, which is how a split brain begins.
             # It is too late by now to agree on first values, or to wait for a change to arrive.
             late_stories = [story for story in self._stories if story.is_new and not story.waits]
             if player.retry_unavailable_nodes(late_stories):
                 self.wait(REPLICATION_ATTEMPT)
             responsive = [node for node in self.nodes if node.name not in player.sender.health.unavailable]
-            look_across_partition(store, cuts, earlier_count, responsive)
+            look_across_partition(self.check, cuts, earlier_count, responsive)
             self._count_changes_since(earlier_count)
-            store.moment = moment
-        store.note_end_of_fault(moment, began)
+            self.course.moment = moment
+        self.note_end_of_fault(moment, began)
         player.begin_phase()
 
     @contextmanager
     def short_round(self, moment: Moment) -> Iterator[None]:
         """Run a block that starts and ends its own faults. No probe is pending after it."""
-        self._round_start = self.store.history.operation_count
+        self._round_start = self.client.history.operation_count
         self._player.begin_phase()
-        self.store.moment = moment
-        with ClientThreads(self.store) as self._probe_threads:
+        self.course.moment = moment
+        with ClientThreads(self.client) as self._probe_threads:
             yield
         self._probe_threads = None
         self._count_changes_since(self._round_start)
 
+    def note_end_of_fault(self, moment: Moment, began: float) -> None:
+        """Give a moment the recorded duration of the fault that was active at `began` and has just ended.
+
+        If there is no such fault, as in a round of several short ones, it gets the time since then.
+        """
+        history = self.client.history.snapshot()
+        began_ns, to_real = began * 1e9, history.pace.real
+        ended = [
+            fault
+            for fault in history.faults
+            if fault.until_ns and to_real(fault.since_ns) <= began_ns <= to_real(fault.until_ns)
+        ]
+        real_s = longest_fault_real_s(ended, history.pace) or monotonic() - began
+        self.course.moment = moment._replace(duration=self.timing.format_duration(real_s))
+
     def look_across(self, reader: Node) -> None:
         """See whether a node shows what was written beyond the cut with which a short round has begun."""
-        look_across_partition(self.store, self.cuts, self._round_start, [reader])
+        look_across_partition(self.check, self.cuts, self._round_start, [reader])
 
     def _count_changes_since(self, operation_count: int) -> None:
-        operations = self.store.history.operations_since(operation_count)
+        operations = self.client.history.operations_since(operation_count)
         outcomes = [operation.outcome for operation in operations if operation.f != "read"]
-        self.store.verdict.result.sent += len(outcomes)
-        self.store.verdict.result.acknowledged += outcomes.count(Outcome.OK)
+        self.verdict.result.sent += len(outcomes)
+        self.verdict.result.acknowledged += outcomes.count(Outcome.OK)
 
     def wait(self, fraction: float) -> None:
         """Let the nodes run for a fraction of `for_s`."""
-        self.store.run_for(self.real_s(fraction))
+        self.timing.run_for(self.real_s(fraction))
 
     def real_s(self, fraction: float) -> float:
         """Convert a fraction of `for_s` to wall-clock seconds."""
-        return fraction * self.store.for_real_s
+        return fraction * self.timing.for_real_s
 
     def settle(self) -> None:
         """Wait until all nodes are back, and agree on legal values."""
-        await_recovery(self.store, holds=False)
+        await_recovery(self.check, holds=False)
 
     # ---- faults ----
 
@@ -298,12 +319,19 @@ class Stage:
             node.kill()
         yield
         if empties_primary:
-            leadership.note_promotion("in place of an empty primary")
-        self.store.wiped += nodes if wipe else ()
+            self.note_promotion("in place of an empty primary")
+        self.course.wiped += nodes if wipe else ()
+        self.client.disconnect(node.name for node in nodes)
         for node in nodes:
-            self.store.replicas.clients[node.name].close()
             node.injector.start_again(wipe=wipe)
-        self.store.restarted += nodes
+        self.course.restarted += nodes
+
+    def note_promotion(self, occasion: str) -> None:
+        """Say that a new leader was not the work of the system itself, if it was not."""
+        if self.leadership.has_operator:
+            self.verdict.observe(
+                Case.DETAIL, f"cutheal has promoted a replica {occasion}, as an operator would"
+            )
 
     def restart(self, *nodes: Node, wipe: bool = False) -> None:
         """Kill and start nodes, and wait a while for them to become ready."""
@@ -316,10 +344,12 @@ class Stage:
 
         def are_ready() -> bool:
             calls = {node.name: node.lifecycle.outline_or_reason for node in nodes}
-            views = self.store.replicas.on_each(calls, "ready=").values()
+            views = self.client.replicas.on_each(calls, "ready=").values()
             return all(isinstance(view, View) and view.ready for view in views)
 
-        self.store.poll("the nodes to be ready", are_ready, self.store.for_real_s, every_real_s=every_real_s)
+        self.timing.poll(
+            "the nodes to be ready", are_ready, self.timing.for_real_s, every_real_s=every_real_s
+        )
 
     @contextmanager
     def paused(self, node: Node) -> Iterator[None]:

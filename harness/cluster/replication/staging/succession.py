@@ -20,23 +20,24 @@ def await_successor(stage: Stage, old: Node, *, overlap: bool = True) -> Node | 
 
     Return the new leader, or that node if no leader is known. `overlap` is as for `Stage.await_write`.
     """
-    store, leadership = stage.store, stage.leadership
+    leadership = stage.leadership
     if leadership.has_operator:
         stage.wait(OPERATOR_DELAY)
     if leadership.is_of_system:
-        successor, within_real_s = leadership.fail_over(old), store.election_real_s
-        if successor:
+        within_real_s = stage.timing.election_real_s
+        if successor := leadership.fail_over(old, within_real_s):
+            stage.note_promotion("in place of the lost leader")
             require_successor_write(stage, successor, old, overlap=overlap)
     else:
         others, began = [node for node in stage.nodes if node is not old], monotonic()
-        writer, within_real_s = stage.await_write(others, overlap=overlap), store.within_real_s
+        writer, within_real_s = stage.await_write(others, overlap=overlap), stage.timing.within_real_s
         leadership.has_seen_election |= monotonic() - began > stage.real_s(ELECTION_MIN)
         successor = writer and (leadership.leader(others) or writer)
     if successor is None:
         leadership.irreplaceable.add(old.name)
         _observe_outage(
             stage,
-            f"no other node took a write within {store.format_timeout(within_real_s)} "
+            f"no other node took a write within {stage.timing.format_timeout(within_real_s)} "
             f"without {old.name}; raise within_s=, or pass nodes=[{old.name!r}] if it is a fixed primary",
         )
     return successor
@@ -44,13 +45,12 @@ def await_successor(stage: Stage, old: Node, *, overlap: bool = True) -> Node | 
 
 def require_successor_write(stage: Stage, successor: Node, old: Node, *, overlap: bool = True) -> bool:
     """Add one write to the log of a new leader, and return whether that has succeeded."""
-    store = stage.store
     # If `nodes=` leaves the successor out, the write has to go through another node.
-    writers = [successor] if successor.name in store.writers else stage.others(old)
+    writers = [successor] if successor.name in stage.store.writers else stage.others(old)
     if stage.await_write(writers, overlap=overlap):
         return True
-    waited = store.format_timeout(store.within_real_s)
-    store.verdict.observe(
+    waited = stage.timing.format_timeout(stage.timing.within_real_s)
+    stage.verdict.observe(
         Case.MISSED_ROUND, f"the successor {successor.name} took no write within {waited}; raise within_s="
     )
     return False
@@ -61,24 +61,24 @@ def require_majority_write(stage: Stage, killed: Node) -> None:
 
     Some systems rightly stay unavailable then. If a system says so, the outage is only a fact.
     """
-    store, leadership = stage.store, stage.leadership
+    leadership = stage.leadership
     others, began = [node for node in stage.nodes if node is not killed], monotonic()
     if killed.name in leadership.irreplaceable or stage.await_write(others):
         return
     outage = "a majority took no write after the successor had been killed, although it was up and connected"
     if reason := leadership.why_no_writes_without(killed):
-        store.verdict.observe(Case.DETAIL, outage, reason)
+        stage.verdict.observe(Case.DETAIL, outage, reason)
         return
-    while leadership.is_of_system and monotonic() - began < store.election_real_s:
+    while leadership.is_of_system and monotonic() - began < stage.timing.election_real_s:
         if stage.await_write(others):
             return
-    names, waited = join_words([node.name for node in others]), store.format_duration(monotonic() - began)
+    names = join_words([node.name for node in others])
+    waited = stage.timing.format_duration(monotonic() - began)
     _observe_outage(stage, f"{outage}; {names} had {waited}; look into its election, or raise within_s=")
 
 
 def _observe_outage(stage: Stage, text: str) -> None:
     """Only a store that declares a leader has promised a successor."""
-    store = stage.store
     case = Case.NO_SUCCESSOR if stage.leadership.is_declared else Case.UNSTATED_PROMISE
     # The successor may be a node that `nodes=` keeps the check from writing to.
-    store.verdict.observe(case, text, is_doubtful=len(store.writers) < len(store.nodes))
+    stage.verdict.observe(case, text, is_doubtful=len(stage.store.writers) < len(stage.store.nodes))

@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import cached_property, partial
 
+from cutheal.harness.cluster.checks.replicas import Replicas
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
 from cutheal.harness.cluster.systems.failover import Failover, FailoverKind, step_timeout_s
 from cutheal.harness.cluster.systems.formation import Formation
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.programs.protocol import Unsupported
-from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -18,8 +18,9 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 class Leadership:
     """The roles in a store. Where each shard has a leader, a check follows the same shard throughout."""
 
-    def __init__(self, store: CheckedStore) -> None:
+    def __init__(self, store: CheckedStore, replicas: Replicas) -> None:
         self._store = store
+        self._replicas = replicas
         self._parts = store.parts
         self._system = store.system if store.system and store.system.voters else None
         self.is_of_system = self._system is not None
@@ -36,8 +37,7 @@ class Leadership:
     @cached_property
     def _key(self) -> str | None:
         """A key of the shard that the check follows, or None if there are no shards."""
-        names = [node.name for node in self._store.nodes]
-        return self._parts.leaders.key_or_default(names, None) if self.has_shards else None
+        return self._parts.leaders.key_or_default(list(self._store.names), None) if self.has_shards else None
 
     @property
     def is_declared(self) -> bool:
@@ -49,7 +49,7 @@ class Leadership:
         """Return the leader, if the program names one."""
         with suppress(Unsupported):
             find = partial(self._parts.waits.leader, among=among, key=key or self._key)
-            return self._store.replicas.guarded("leader=", find)
+            return self._replicas.guarded("leader=", find)
         return None
 
     def shard_of(self, leader: Node | None) -> list[Node]:
@@ -83,21 +83,12 @@ class Leadership:
         except Exception:  # noqa: BLE001 - a system may query the killed node, and then has no explanation
             return None
 
-    def fail_over(self, old: Node) -> Node | None:
+    def fail_over(self, old: Node, within_real_s: float) -> Node | None:
         """Replace a whole system's leader, which is cut off or down. Return the successor, if one comes."""
         try:
-            successor = self._failover(self._store.election_real_s).await_successor(old)
+            return self._failover(within_real_s).await_successor(old)
         except ConditionNotMet:
             return None
-        self.note_promotion("in place of the lost leader")
-        return successor
-
-    def note_promotion(self, occasion: str) -> None:
-        """Say that a new leader was not the work of the system itself, if it was not."""
-        if self.has_operator:
-            self._store.verdict.observe(
-                Case.DETAIL, f"cutheal has promoted a replica {occasion}, as an operator would"
-            )
 
     def _failover(self, within_real_s: float | None) -> Failover:
         assert self._system is not None, "only a whole system describes its failover"

@@ -1,11 +1,13 @@
-"""Keys and values that the repair of a replica may encode differently from an ordinary write."""
+"""The round of the scenario `unusual_data`, with keys and values that a repair may encode differently."""
 
-from collections.abc import Sequence
-
-from cutheal.harness.cluster.replication.clients.sample_writes import Sample, refused_samples
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.replication.clients.sample_writes import Sample
+from cutheal.harness.cluster.replication.judging.moments import Event
 from cutheal.harness.cluster.replication.rules.stories import DELETE, RESTORE, WRITE, Story
-from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
+from cutheal.harness.cluster.replication.staging.stage import Stage
 from cutheal.verdicts import Case
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 KEY_SUFFIXES = {
     "key-with-colon": ":a:b",
@@ -38,28 +40,37 @@ UNUSUAL_STORIES = tuple(story for stories in _STORIES_BY_KIND.values() for story
 """Each plain story with each kind of unusual data, such as `delete-key-with-colon`."""
 
 
-def unusual_batches(store: CheckedStore, writers: Sequence[str]) -> tuple[list[str], list[str]]:
+def unusual_data(stage: Stage, a: Node, b: Node, _c: Node) -> None:
+    """Cut `a` off, and change unusual keys and values. This finds a repair that uses another encoding."""
+    first, second = _new_batches(stage)
+    stage.create(first + second)
+    with stage.during(stage.separate(a), Event.CUT_OFF.of(a)):
+        stage.play(first, a, b)
+        stage.play(second, b, a)
+
+
+def _new_batches(stage: Stage) -> tuple[list[str], list[str]]:
     """Return two batches with the kinds of data that the store accepts."""
-    kinds = [kind for kind, stories in _STORIES_BY_KIND.items() if store.keys.select(stories)]
+    kinds = [kind for kind, stories in _STORIES_BY_KIND.items() if stage.keys.select(stories)]
     samples = {
         kind: Sample(value=VALUES[kind]) if kind in VALUES else Sample(KEY_SUFFIXES[kind]) for kind in kinds
     }
-    failures = refused_samples(store, writers, samples)
+    failures = stage.refused_samples(samples)
     for kind, reason in failures.items():
-        store.verdict.observe(
+        stage.verdict.observe(
             Case.DETAIL,
             f"{kind} was not staged, because the node that is sent it refuses or alters it",
             reason,
         )
     if failures and len(failures) == len(kinds):
-        store.verdict.observe(Case.NOT_APPLICABLE, "the store accepts none of the unusual keys and values")
+        stage.verdict.observe(Case.NOT_APPLICABLE, "the store accepts none of the unusual keys and values")
 
     def batch() -> list[str]:
         return [
-            store.keys.new(story, suffix=KEY_SUFFIXES.get(kind, ""), first_value=VALUES.get(kind))
+            stage.keys.new(story, suffix=KEY_SUFFIXES.get(kind, ""), first_value=VALUES.get(kind))
             for kind in kinds
             if kind not in failures
-            for story in store.keys.select(_STORIES_BY_KIND[kind])
+            for story in stage.keys.select(_STORIES_BY_KIND[kind])
         ]
 
     return batch(), batch()
