@@ -19,7 +19,6 @@ from cutheal.harness.cluster.replication.rules.stories import Story
 from cutheal.harness.cluster.replication.store.checked_store import CALL
 from cutheal.harness.cluster.replication.store.leadership import Leadership
 from cutheal.harness.workload.workload import Indeterminate, Refused
-from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -97,10 +96,9 @@ def _note_refusals(check: Check, accepting: list[str], leadership: Leadership) -
     leader = leadership.leader(check.store.nodes)
     if leader is None or accepting != [leader.name]:
         refusing = [name for name in check.store.writers if name not in accepting]
-        check.verdict.observe(
-            Case.DETAIL,
+        check.verdict.note_fact(
             f"{join_words(refusing)} took no write even without a fault; if that never changes, pass "
-            f"nodes={accepting!r}, and if the nodes elect a leader, give their program leader=",
+            f"nodes={accepting!r}, and if the nodes elect a leader, give their program leader="
         )
 
 

@@ -55,6 +55,10 @@ class ResultBuilder:
         found = Observation(case, f"{text}: {evidence}" if evidence else text, is_doubtful)
         self.observed.setdefault(text, found)
 
+    def note_fact(self, text: str, evidence: str | None = None) -> None:
+        """Add an observation that fails no test."""
+        self.observe(Case.DETAIL, text, evidence)
+
     def conclude(self, *, has_raised: bool) -> list[Observation]:
         """Complete the result, and return the observations for the test.
 

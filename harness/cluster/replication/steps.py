@@ -151,7 +151,7 @@ def _play_round(stage: Stage, run: Round, *, target: Node, creator: Node) -> Non
 
     _until_reached(stage, play)
     if verdict.result.acknowledged == acknowledged_before:  # Nodes without a quorum rightly refuse.
-        verdict.observe(Case.DETAIL, f"no write was acknowledged during the fault of {target.name}")
+        verdict.note_fact(f"no write was acknowledged during the fault of {target.name}")
 
 
 def _play_short_rounds(stage: Stage, scenario: Scenario, rounds: Sequence[Round]) -> None:
@@ -260,9 +260,7 @@ def _can_restart(stage: Stage) -> bool:
 def _restart_all(stage: Stage) -> None:
     """Kill and start all nodes at once or, if they keep no data, one after the other."""
     if not _can_restart(stage):
-        stage.verdict.observe(
-            Case.DETAIL, "the nodes were not restarted, because their program does not allow it"
-        )
+        stage.verdict.note_fact("the nodes were not restarted, because their program does not allow it")
     elif stage.is_durable:
         stage.restart(*stage.nodes)
         stage.course.moment = Event.RESTARTED.of("all nodes")
@@ -290,9 +288,7 @@ def _refillable_nodes(stage: Stage) -> list[Node]:
     """
     leadership = stage.leadership
     if stage.store.do_followers_refuse and (leader := leadership.leader(stage.nodes)):
-        stage.verdict.observe(
-            Case.DETAIL, "only replicas were restarted at the end, because the store is not durable"
-        )
+        stage.verdict.note_fact("only replicas were restarted at the end, because the store is not durable")
         return [node for node in leadership.shard_of(leader) if node is not leader]
     for node in filter(stage.store.is_only_writer, stage.nodes):
         _note_never_emptied(stage, node)
@@ -300,4 +296,4 @@ def _refillable_nodes(stage: Stage) -> list[Node]:
 
 
 def _note_never_emptied(stage: Stage, node: Node) -> None:
-    stage.verdict.observe(Case.DETAIL, f"{node.name} was never emptied, because no other node takes writes")
+    stage.verdict.note_fact(f"{node.name} was never emptied, because no other node takes writes")

@@ -171,8 +171,8 @@ def _hold(check: Check, legal: LegalValues, *, is_final: bool) -> None:
         if has_relapsed and monotonic() > deadline:
             fail_unless_correct(check, relapse, problem="The nodes agree only for moments")
         _await_agreement(check, legal, plan, is_final=is_final)
-        check.verdict.observe(
-            Case.DETAIL, f"the nodes agreed {check.course.moment}, but then differed again for a while"
+        check.verdict.note_fact(
+            f"the nodes agreed {check.course.moment}, but then differed again for a while"
         )
         hold_real_s, has_relapsed = check.timing.for_real_s, True
     # One missing response is no relapse, but a node must not pass the hold by staying silent.

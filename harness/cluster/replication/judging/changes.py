@@ -12,7 +12,6 @@ from cutheal.harness.cluster.replication.judging.check import Check
 from cutheal.harness.cluster.replication.judging.failure import failure_with_lines
 from cutheal.harness.cluster.replication.judging.suspects import Suspects
 from cutheal.harness.cluster.replication.rules.keys import Change
-from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -58,9 +57,7 @@ def _retry_until_done(check: Check, change: Change, accepting: Sequence[str]) ->
         remark = f"The nodes had {waited} for {abbreviate(key)}."
         raise failure_with_lines(check, f"No node takes {what} of a key", errors.values(), remark, key=key)
     if error := next((errors[node] for node in accepting if node in errors), None):
-        check.verdict.observe(
-            Case.DETAIL, f"{what} failed although no fault was active", excerpt(error, LINE_CHARS_MAX)
-        )
+        check.verdict.note_fact(f"{what} failed although no fault was active", excerpt(error, LINE_CHARS_MAX))
 
 
 def _retry_refused_delete(check: Check, node: str, key: str) -> bool:

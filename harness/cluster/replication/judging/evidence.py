@@ -94,7 +94,7 @@ def account_for_cuts(verdict: ResultBuilder, rounds: Sequence[Sequence[ActiveCut
             doubt = (
                 "met no traffic" if cut.had_no_effect else f"may have met no traffic: {cut.why_not_counted}"
             )
-            verdict.observe(Case.DETAIL, f"{cut.description} {doubt}")
+            verdict.note_fact(f"{cut.description} {doubt}")
 
 
 def account_for_comparisons(check: Check) -> None:
@@ -118,17 +118,15 @@ def account_for_comparisons(check: Check) -> None:
     _account_for_earlier_data(verdict, contents, check.client.keys)
     deleted = [key for key, value in check.agreed.values.items() if value is None]
     if listed := [contents.entries_by_key[key] for key in deleted if key in contents.entries_by_key]:
-        verdict.observe(
-            Case.DETAIL,
+        verdict.note_fact(
             "data= still lists deleted keys on all nodes, although reads find no value; if those entries are "
             "tombstones, leave them out of data=",
             excerpt(listed[0].removesuffix("; "), LINE_CHARS_MAX),
         )
     known = store.system.programs if store.system and store.choice.declared else store.names
     if others := [node.name for node in store.parts.nodes if node.name not in known]:
-        verdict.observe(
-            Case.DETAIL,
-            f"not compared, because they do not seem to belong to the store: {join_words(others)}",
+        verdict.note_fact(
+            f"not compared, because they do not seem to belong to the store: {join_words(others)}"
         )
 
 

@@ -13,13 +13,11 @@ import math
 from collections.abc import Sequence
 
 from cutheal.clock import monotonic
-from cutheal.excerpt import join_words
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.judging.agreement import fail_unless_correct
 from cutheal.harness.cluster.replication.judging.check import Check
-from cutheal.harness.cluster.replication.judging.suspects import Suspects
+from cutheal.harness.cluster.replication.judging.suspects import stuck
 from cutheal.harness.cluster.replication.store.data_files import describe_files
-from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -55,15 +53,11 @@ def await_catch_up(check: Check, behind: Node, *, source: Node, watched: Sequenc
         f"{behind.name} to catch up", has_caught_up_or_stalled, math.inf, every_real_s=interval_real_s
     )
     if not watch.has_caught_up:
-        names = watch.lagging or [behind.name]
         stall = timing.format_duration(monotonic() - watch.progressed_at)
-        preamble = (
-            f"{join_words(names)} {'has' if len(names) == 1 else 'have'} made no progress for {stall}. "
-        )
-        fail_unless_correct(check, check.contents.problems(), Suspects(names, preamble))
+        suspects = stuck(watch.lagging or [behind.name], f"made no progress for {stall}")
+        fail_unless_correct(check, check.contents.problems(), suspects)
     if monotonic() - since > timing.within_real_s:
-        check.verdict.observe(
-            Case.DETAIL,
+        check.verdict.note_fact(
             "a node made progress, but needed more than within_s to catch up",
             f"{behind.name} took {timing.format_duration(monotonic() - since)}",
         )

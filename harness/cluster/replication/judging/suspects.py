@@ -33,6 +33,11 @@ class Suspects(NamedTuple):
 NO_SUSPECTS = Suspects(())
 
 
+def stuck(names: Sequence[str], symptom: str) -> Suspects:
+    """Return nodes that are stuck. `symptom` completes "s1 has ..."."""
+    return Suspects(names, f"{join_words(names)} {'has' if len(names) == 1 else 'have'} {symptom}. ")
+
+
 def find_stuck(check: Check, history: History) -> Suspects:
     """Return the nodes that have stopped replicating, as their reads or their own contents show."""
     if not (check.agreed.at and history.faults):  # Replication that has never worked is not stuck.
@@ -40,11 +45,8 @@ def find_stuck(check: Check, history: History) -> Suspects:
     agreed_ns = history.pace.on_nodes(round(check.agreed.at * 1e9))
     since_ns = max([agreed_ns, *(fault.until_ns or 0 for fault in history.faults)])
     names = stuck_nodes(history, since_ns) or check.contents.nodes_left_behind()
-    if not names:
-        return NO_SUSPECTS
-    subject = f"{join_words(names)} {'has' if len(names) == 1 else 'have'}"
     event = "the nodes last agreed" if since_ns == agreed_ns else "the fault ended"
-    return Suspects(names, f"{subject} shown no change from another node since {event}. ")
+    return stuck(names, f"shown no change from another node since {event}") if names else NO_SUSPECTS
 
 
 def quote_logs(check: Check, suspects: Suspects) -> list[str]:

@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from itertools import cycle, islice, zip_longest
 
 from cutheal.clock import monotonic
-from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
 from cutheal.harness.cluster.replication.clients.concurrent_writes import Row, in_lockstep
@@ -212,7 +211,8 @@ def steady_load(stage: Stage, a: Node, _b: Node, c: Node) -> None:
             threads.send(_new_creates(stage, a))  # It has no pause, in case the window is narrow.
             cut.heal()
             stage.wait(CATCH_UP_MIN)  # A read may show a value that the node itself still lacks.
-            _await_any_value(stage, c, creates[-CLIENTS:])
+            newest = [create.key for create in creates[-CLIENTS:]]  # The store may have refused some.
+            stage.await_value(c, newest, stage.real_s(CATCH_UP_WAIT), QUICK_POLL_REAL_S)
             stage.wait(LOAD_AFTER_CATCH_UP)
 
 
@@ -232,17 +232,6 @@ def _new_creates(stage: Stage, node: Node) -> Iterator[Change]:
     """Yield writes of new keys. Each key is made only when it is sent, because the check reads all keys."""
     for _ in range(LOAD_CHANGES):
         yield from stage.changes_of(stage.keys.new(STREAM_STORIES[0]), node, node)
-
-
-def _await_any_value(stage: Stage, node: Node, creates: Sequence[Change]) -> None:
-    """Give a node some time to show one of some new keys. The store may have refused the others."""
-
-    def shows_any() -> bool:
-        outcomes = (stage.client.replicas.read_key(node.name, create.key) for create in creates)
-        return any(kind is Kind.OK and shown is not None for kind, shown in outcomes)
-
-    within_real_s = stage.real_s(CATCH_UP_WAIT)
-    stage.timing.poll(f"{node.name} to catch up", shows_any, within_real_s, every_real_s=QUICK_POLL_REAL_S)
 
 
 def _prepare(stage: Stage, stories: Sequence[Story], count: int = KEYS) -> list[str]:

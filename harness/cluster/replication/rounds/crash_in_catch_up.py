@@ -142,7 +142,7 @@ class _Victim:
             text = f"{name} did not begin to catch up in time to be killed at that moment; raise within_s="
             verdict.observe(Case.MISSED_ROUND, text)
         else:
-            verdict.observe(Case.DETAIL, f"the store takes no write without {name}, so that missed nothing")
+            verdict.note_fact(f"the store takes no write without {name}, so that missed nothing")
 
     def kill_at_writes(self) -> None:
         """Kill the node at its first write and, if it is then still behind, at its second.

@@ -6,7 +6,6 @@ from itertools import cycle
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import LINE_CHARS_MAX, excerpt, join_words
-from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients import load
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
@@ -97,7 +96,9 @@ def long_absence(stage: Stage, a: Node, b: Node, c: Node) -> None:
                 changes = load.small_changes(stage.client, writer, keys)
                 late_clients.send(changes, pause_real_s=stage.real_s(RETURN_PAUSE))
         started_at = monotonic()
-        _await_late_change(stage, c, late_keys[0][0])
+        # After a timeout, the node may only be slow. The clients then stop, to let it catch up.
+        if stage.await_value(c, late_keys[0], stage.timing.within_real_s):
+            stage.wait(REPLICATION_ATTEMPT)
     await_started(stage.check, [c])
     watched = [
         *small_keys[0][::WATCH_EVERY],
@@ -107,17 +108,14 @@ def long_absence(stage: Stage, a: Node, b: Node, c: Node) -> None:
     ]
     await_catch_up(stage.check, c, source=writer, watched=watched, since=started_at)
     duration = stage.timing.format_duration(monotonic() - started_at)
-    stage.verdict.observe(
-        Case.DETAIL, f"{c.name} had missed {missed}, and had caught up {duration} after its start"
-    )
+    stage.verdict.note_fact(f"{c.name} had missed {missed}, and had caught up {duration} after its start")
 
 
 def _accepted_sizes_kb(stage: Stage) -> list[int]:
     """Return the sizes of values that some node stores without a fault."""
     samples = {f"{size_kb} KB": Sample(value=new_label(stage.keys, size_kb)) for size_kb in SIZES_KB}
     if refused := stage.refused_samples(samples):
-        stage.verdict.observe(
-            Case.DETAIL,
+        stage.verdict.note_fact(
             f"values of {join_words(list(refused))} were left out, because the node that is sent them "
             "refuses or alters them, or is too slow",
             next(iter(refused.values())),
@@ -172,20 +170,6 @@ def _do_housekeeping(stage: Stage) -> None:
                 "the housekeeping failed, so the log may not have been shortened; look into its error",
                 excerpt(errors[-1], LINE_CHARS_MAX),
             )
-
-
-def _await_late_change(stage: Stage, node: Node, key: str) -> None:
-    """Wait until a node shows a key that was first written at its start, and a little longer.
-
-    A timeout is no finding, because the node may only be slow. The clients then stop, to let it catch up.
-    """
-
-    def shows_value() -> bool:
-        kind, value = stage.client.replicas.read_key(node.name, key)
-        return kind is Kind.OK and value is not None
-
-    if stage.timing.poll(f"{node.name} to catch up", shows_value):
-        stage.wait(REPLICATION_ATTEMPT)
 
 
 ROUNDS: tuple[Round, ...] = (large_values_in_short_cuts, long_absence)

@@ -16,7 +16,6 @@ from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import LONG_CUT_STORIES
 from cutheal.harness.cluster.replication.staging.stage import Round, Stage
 from cutheal.harness.cluster.replication.staging.succession import await_successor
-from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -78,10 +77,9 @@ def _await_write_without(stage: Stage, killed: Node, running: Sequence[Node]) ->
     """Wait until the running nodes have noticed a kill, so that each half is half of the members."""
     if not stage.await_write(running):
         waited = stage.timing.format_timeout(stage.timing.within_real_s)
-        stage.verdict.observe(
-            Case.DETAIL,
+        stage.verdict.note_fact(
             f"no node took a write within {waited} while {killed.name} was down, so the nodes may not have "
-            "seen the split as even; raise within_s=, unless a write needs all nodes",
+            "seen the split as even; raise within_s=, unless a write needs all nodes"
         )
 
 

@@ -57,10 +57,8 @@ def _new_batches(stage: Stage) -> tuple[list[str], list[str]]:
     }
     failures = stage.refused_samples(samples)
     for kind, reason in failures.items():
-        stage.verdict.observe(
-            Case.DETAIL,
-            f"{kind} was not staged, because the node that is sent it refuses or alters it",
-            reason,
+        stage.verdict.note_fact(
+            f"{kind} was not staged, because the node that is sent it refuses or alters it", reason
         )
     if failures and len(failures) == len(kinds):
         stage.verdict.observe(Case.NOT_APPLICABLE, "the store accepts none of the unusual keys and values")

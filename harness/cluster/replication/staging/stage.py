@@ -6,6 +6,7 @@ from itertools import cycle, islice
 
 from cutheal.clock import monotonic
 from cutheal.harness.checkers import Outcome
+from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.checks.replica_reads import longest_fault_real_s
 from cutheal.harness.cluster.crash_points.selection import PointSelection
 from cutheal.harness.cluster.cut_scope import CutScope
@@ -195,6 +196,19 @@ class Stage:
         name = names and probe.await_any(names, self.timing.within_real_s, every_real_s=QUICK_POLL_REAL_S)
         return self.store.parts.deployment.node(name) if name else None
 
+    def await_value(
+        self, node: Node, keys: Sequence[str], within_real_s: float, every_real_s: float = POLL_REAL_S
+    ) -> bool:
+        """Wait until a node that is catching up shows any of some new keys. Return False on a timeout."""
+
+        def shows_any() -> bool:
+            reads = (self.client.replicas.read_key(node.name, key) for key in keys)
+            return any(kind is Kind.OK and value is not None for kind, value in reads)
+
+        return self.timing.poll(
+            f"{node.name} to catch up", shows_any, within_real_s, every_real_s=every_real_s
+        )
+
     # ---- time ----
 
     @contextmanager
@@ -329,9 +343,7 @@ class Stage:
     def note_promotion(self, occasion: str) -> None:
         """Say that a new leader was not the work of the system itself, if it was not."""
         if self.leadership.has_operator:
-            self.verdict.observe(
-                Case.DETAIL, f"cutheal has promoted a replica {occasion}, as an operator would"
-            )
+            self.verdict.note_fact(f"cutheal has promoted a replica {occasion}, as an operator would")
 
     def restart(self, *nodes: Node, wipe: bool = False) -> None:
         """Kill and start nodes, and wait a while for them to become ready."""

@@ -67,7 +67,7 @@ def require_majority_write(stage: Stage, killed: Node) -> None:
         return
     outage = "a majority took no write after the successor had been killed, although it was up and connected"
     if reason := leadership.why_no_writes_without(killed):
-        stage.verdict.observe(Case.DETAIL, outage, reason)
+        stage.verdict.note_fact(outage, reason)
         return
     while leadership.is_of_system and monotonic() - began < stage.timing.election_real_s:
         if stage.await_write(others):
