@@ -342,7 +342,7 @@ def test_an_entry_that_keeps_changing_and_has_our_keys_is_a_gap(cluster):
 
 @on_store(quirks.KeepsItsNameToItself)
 def test_an_unrelated_entry_must_not_differ_for_good(cluster):
-    with pytest.raises(AssertionError, match="index: s1"):
+    with pytest.raises(AssertionError, match=r"(?s)index: s1.*guessed.*index"):
         cluster.check_replication("no_fault", KEYS, for_s=0.3, within_s=1.5)
 
 

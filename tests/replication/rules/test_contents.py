@@ -25,6 +25,21 @@ def test_the_problems_are_the_new_differences_and_the_states_of_the_nodes():
 
 
 @pytest.mark.parametrize(
+    ("last", "guessed"),
+    [
+        (look({"host": 1, **OLD}, {"host": 2, **OLD}), ["host"]),
+        (look({"host": 1, **OLD}, {"host": 2, **NEW}), []),
+        (look({"host": 1, **OLD}, {"host": 2, **OLD}, state_problems=["s1"]), []),
+    ],
+)
+def test_a_failure_rests_on_a_guess_if_only_unrelated_entries_differ(last, guessed):
+    contents = contents_after(look(EMPTY))
+    contents.filter.begin_wait(restless_from=0)
+    contents.observe(last)
+    assert contents.guessed_problems() == guessed
+
+
+@pytest.mark.parametrize(
     ("looks", "reflect_changes", "have_stood_still"),
     [
         ([Look()], False, False),

@@ -283,6 +283,11 @@ def fail_unless_correct(
         problem = f"Reads fail on {join_words(list(errors))}"
         raise failure_with_lines(check, problem, errors.values(), suspects=Suspects(list(errors)))
     if differences:
-        remark = "The last reads of a client were correct, but a read can hide or repair a difference."
+        remarks = ["The last reads of a client were correct, but a read can hide or repair a difference."]
+        if guessed := check.contents.guessed_problems():
+            remarks += [
+                f"cutheal has guessed that {abbreviate(guessed[0])} has to be equal on all nodes.",
+                "It has no key of the check. If it is not meant to be replicated, leave it out of data=.",
+            ]
         suspects = suspects or find_stuck(check, history)
-        raise failure_with_lines(check, problem, differences, remark, suspects=suspects)
+        raise failure_with_lines(check, problem, differences, *remarks, suspects=suspects)

@@ -64,6 +64,12 @@ class Contents:
         """Return those lines, and one for each node that was not ready or not in sync."""
         return [*self.differences(), *self.last_look.state_problems]
 
+    def guessed_problems(self) -> list[str]:
+        """Return the entries that count only by the filter's guess, if there is no other problem."""
+        counted = list(filter(self.filter.counts, self.last_look.differences))
+        is_certain = self.last_look.state_problems or not self.filter.unrelated.issuperset(counted)
+        return [] if is_certain else counted
+
     def nodes_left_behind(self) -> list[str]:
         """Return the nodes that still hold what all nodes held last, although others have moved on."""
         nodes = self.last_look.nodes

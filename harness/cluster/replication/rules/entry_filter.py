@@ -70,6 +70,8 @@ class EntryFilter:
         """The entries that have differed without a fault. Each is left out until it has been equal."""
         self.uncompared: set[str] = set()
         """The entries that have been left out although they may hold the check's data."""
+        self.unrelated: set[str] = set()
+        """The unrelated entries that differed at the last look."""
         self._keys = keys
         self._left_out_for_good: set[str] = set()
         self._versions_of_ignored = _Versions()
@@ -94,7 +96,7 @@ class EntryFilter:
         wait.watched |= {entry for entry in differing if not self._keys.key_of_entry(entry)}
         changing = wait.versions.add(look, wait.watched)
         restless = changing if look.at >= wait.restless_from else set()
-        unrelated = self._unrelated_differences(look)
+        unrelated = self.unrelated = self._unrelated_differences(look)
 
         wait.left_out = (unrelated - wait.never_equal) | restless
         self._left_out_for_good |= unrelated & restless
