@@ -1,15 +1,15 @@
 """`cluster.check_replication`: do writes and deletes reach every node of a store, whatever the fault?
 
-`check.py` has the five steps of a check. The code uses these terms:
+`steps.py` has the five steps of a check, and ARCHITECTURE.md the layers below it. The code uses these terms:
 
-- The *store* (`store.py`) is what is checked: its nodes, their clients, the keys so far, and the history.
-- A *writer* is a node that is sent writes. `write_probe.py` finds out which writers accept them at present.
+- The *store* (`store/`) is what is checked.
+- A *writer* is a node that is sent writes. A *probe* finds out which writers accept them at present.
 - A *change* is one write or one delete.
-- A *story* (`stories.py`) is a few changes of one key. Each play of a story gets a new key.
+- A *story* (`rules/stories.py`) is a few changes of one key. Each play of a story gets a new key.
 - A *round* is a function that injects faults, and plays stories while they are active.
 - A *scenario* (`scenarios.py`) is one long round that runs twice, or several short ones.
-- The *stage* (`stage.py`) offers a round its steps, and sends the stories' requests through a `Player`.
-- A *moment* (`moments.py`) is what has happened last. The first line of a failure ends with it.
+- The *stage* (`staging/`) offers a round its steps, and sends the stories' requests through a `Player`.
+- A *moment* (`judging/moments.py`) is what has happened last. The first line of a failure ends with it.
 
 A duration without a unit in its name, such as `CLIENT_PAUSE = 1 / 6`, is a fraction of `for_s`.
 
@@ -25,8 +25,8 @@ afterward:
             stage.play(first, a, b)  # A story's first part goes to `a`, and its second part to `b`.
             stage.play(second, b, a)
 
-A short round, as in `failover_rounds.py`, is played once, ends its own faults inside `stage.short_round`, and
-is checked at once. `concurrent_writes.py` gives it concurrent clients.
+A short round, as in `rounds/failover.py`, is played once, ends its own faults inside `stage.short_round`, and
+is checked at once. `ClientThreads` and `in_lockstep` give it concurrent clients.
 
 Finally, add it to the reference and to `fault_kinds.py`, and run `tests/replication/test_transcripts.py`,
 which says how to record the scenario's transcript. The other tests run every scenario in `SCENARIOS` on
