@@ -7,7 +7,7 @@ metadata and imports none of the packages but `packaging`.
 
 from functools import cache
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 OLDEST = {
     "cryptography": "3.1",

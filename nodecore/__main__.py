@@ -31,7 +31,7 @@ from cutheal.nodecore.web.application import Application
 from cutheal.nodecore.web.backend import Backend
 from cutheal.nodecore.web.route_table import ROUTES
 from cutheal.nodecore.web.waitress_servers import Servers, bind
-from cutheal.stacks import dump_stacks_on
+from cutheal.output.stacks import dump_stacks_on
 
 if TYPE_CHECKING:
     from cutheal.nodecore.raft.protocol import RaftProtocol

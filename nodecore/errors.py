@@ -2,7 +2,7 @@
 
 from typing import ClassVar
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 
 class NodeError(CuthealError):

@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields, replace
 from typing import Any, TypeVar
 
-from cutheal.errors import CuthealError
 from cutheal.nodecore.config import TIME_SCALE_MIN, Limits, Profile, Timings, VerifyBy, parse_address
+from cutheal.outcomes.errors import CuthealError
 
 LOG_LEVELS = ("debug", "info", "warning", "error")
 

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from cutheal.files.text_files import UnreadableFile, read_toml
 from cutheal.nodecore.command_line import build_parser
 from cutheal.nodecore.config import Limits, NodeConfig, Profile, Timings, VerifyBy
 from cutheal.nodecore.setting_values import SettingsError, override_numbers, parse_host_port, parse_setting
-from cutheal.text_files import UnreadableFile, read_toml
 
 CONFIG_MAX_MIB = 4
 

@@ -1,6 +1,7 @@
 """Reads the observations about a cluster, which otherwise decide the verdict of the test."""
 
-from cutheal.verdicts import Case, decide
+from cutheal.harness.cluster.systems.failover_audit import Failovers
+from cutheal.outcomes.verdicts import Case, decide
 
 
 def take_observed(cluster, *cases):
@@ -19,13 +20,13 @@ def take_unchecked(cluster):
 
 
 def take_failover_doubts(cluster):
-    cluster.parts.settle_failovers()
+    cluster.parts.observations.extend(cluster.parts.features[Failovers].before_close())
     return take_observed(cluster, Case.IDLE_FAULT, Case.MISSED_ROUND)
 
 
 def take_doubtful_exits(cluster):
     cluster.parts.waits.final_check()
-    cluster.parts.waits.observe_exited_servers()
+    cluster.parts.observations.extend(cluster.parts.waits.review(cluster.ready_since, has_passed=True))
     return take_observed(cluster, Case.FAILED_SERVICE, Case.DETAIL)
 
 

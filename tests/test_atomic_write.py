@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.atomic_write import replacing, write_atomically
+from cutheal.files.atomic_write import replacing, write_atomically
 
 
 def test_an_interrupted_write_keeps_the_old_content_and_leaves_no_draft(tmp_path: Path) -> None:

@@ -6,6 +6,8 @@ import sys
 import tomllib
 from pathlib import Path
 
+import grimp
+
 from cutheal.harness.cli.commands.bench.plugin_overhead import plain_environment, write_minimal_config
 from tests.optional_parts import is_optional
 from tests.pages import ROOT
@@ -65,3 +67,13 @@ def test_the_test_in_the_readme_loads_no_optional_part(tmp_path: Path) -> None:
     modules = (tmp_path / "modules.txt").read_text().split()
     parts = optional_parts()
     assert {module for module in modules if is_optional(module, parts)} == STILL_LOADED
+
+
+def test_no_import_cycle_has_more_than_three_files():
+    """Imports inside functions and for type checking count too."""
+    graph = grimp.build_graph("cutheal", cache_dir=None)
+    cycles = {
+        frozenset({module} | graph.find_upstream_modules(module) & graph.find_downstream_modules(module))
+        for module in graph.modules
+    }
+    assert [sorted(cycle) for cycle in cycles if len(cycle) > 3] == []

@@ -10,10 +10,10 @@ from urllib.parse import quote, quote_plus
 
 import pytest
 
-from cutheal import masking
-from cutheal.excerpt import excerpt
-from cutheal.masking import masked
-from cutheal.secret_forms import looks_like_token
+from cutheal.output import masking
+from cutheal.output.excerpt import excerpt
+from cutheal.output.masking import masked
+from cutheal.output.secret_forms import looks_like_token
 
 FORMS = r"""
 postgresql://app:§@db/shop

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from cutheal import Schedule, text_files
-from cutheal.text_files import (
+from cutheal import Schedule
+from cutheal.files import text_files
+from cutheal.files.text_files import (
     MAX_DEPTH,
     MAX_DIGITS,
     MIB,

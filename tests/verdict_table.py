@@ -5,7 +5,7 @@ python -m tests.verdict_table
 
 import re
 
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 from tests.pages import DOCS
 
 PAGE = DOCS / "reference" / "cases.md"

@@ -5,7 +5,7 @@ from dataclasses import KW_ONLY, dataclass
 from urllib.parse import quote
 
 from cutheal import ProgramError
-from cutheal.masking import learn_settings
+from cutheal.output.masking import learn_settings
 from cutheal.systems.ready_made import ReadyMade
 
 NAME = re.compile(r"\w[\w.-]{0,31}", re.ASCII)

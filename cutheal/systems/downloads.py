@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from cutheal import NotInstalled, ProgramError
-from cutheal.clock import monotonic
 from cutheal.dependencies import find_problem
+from cutheal.execution.clock import monotonic
 from cutheal.systems import server_cache
 from cutheal.systems.settings import is_off, is_on
 from cutheal.systems.versions import Version, alternatives, begins_with, dotted, numbers_in

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from cutheal import Command, DistributedSystem, ExternalProgram, Node, NodePlan, ProgramError, Unsupported
-from cutheal.masking import learn_settings
+from cutheal.output.masking import learn_settings
 from cutheal.systems.admin.errors import NO_ANSWER
 from cutheal.systems.downloads import NotFetched
 from cutheal.systems.environment import environment_for

@@ -14,9 +14,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from cutheal.atomic_write import replacing
+from cutheal.files.atomic_write import replacing
+from cutheal.files.user_cache import user_cache
 from cutheal.systems.versions import Version, begins_with, numbers_in
-from cutheal.user_cache import user_cache
 
 MACHINE_CACHE = Path("/var/cache/cutheal/servers")
 """Root's cache, because its servers run as `nobody`, who cannot enter /root. Other users may read it."""

@@ -47,7 +47,7 @@ _DISK_MEMBERS = ("full", "slow", "fail", "flip_bits", "restore_bits", "truncate"
 
 RETURNED = {
     "AcknowledgedResult": Returned("cutheal.harness.checkers.acknowledged"),
-    "Address": Returned("cutheal.harness.programs.plan"),
+    "Address": Returned("cutheal.harness.programs.node_plan"),
     "Cell": Returned(_MATRIX),
     "CheckedInstance": Returned("cutheal.harness.nodecore_program.checked_instance"),
     "CheckedWorkload": Returned(f"{_CLUSTER}.checks.checked_workload", ("acknowledged", "stop", "history")),

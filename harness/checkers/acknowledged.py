@@ -8,7 +8,6 @@ older: every write of that value completed before the lost one began, or no oper
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.checkers.formatting import (
     abbreviate,
     explain_first,
@@ -21,6 +20,7 @@ from cutheal.harness.checkers.grouping import group_by_key, successful
 from cutheal.harness.checkers.models import value_written, why_invalid_cas
 from cutheal.harness.checkers.operation import BadOperation, Operation, Outcome, Value
 from cutheal.harness.checkers.verdict import Verdict
+from cutheal.output.excerpt import pluralize
 
 WRITES = ("write", "cas", "delete")
 

@@ -6,8 +6,8 @@ Messages put what differs first, so that it survives when pytest or a terminal t
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
-from cutheal.excerpt import printable
 from cutheal.harness.checkers.operation import ABSENT, Operation, Outcome, Value
+from cutheal.output.excerpt import printable
 
 T = TypeVar("T")
 

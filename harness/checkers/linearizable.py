@@ -10,7 +10,6 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.checkers.distinct_writes import contradiction
 from cutheal.harness.checkers.formatting import (
     abbreviate,
@@ -24,6 +23,7 @@ from cutheal.harness.checkers.linearization_search import LinearizationSearch, O
 from cutheal.harness.checkers.models import MapModel, Model, RegisterModel, State
 from cutheal.harness.checkers.operation import BadOperation, Operation, Outcome, Value
 from cutheal.harness.checkers.verdict import Verdict
+from cutheal.output.excerpt import pluralize
 
 STATES_MAX = 1_000_000
 """The default limit on search states per key. Each takes about 300 bytes."""

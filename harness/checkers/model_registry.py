@@ -5,15 +5,15 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from cutheal.bundle_files import PRIVATE
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
+from cutheal.files.bundle_files import PRIVATE
 from cutheal.harness import checkers
 from cutheal.harness.checkers import MODELS, BadOperation, Conclusion, Finding, Operation
 from cutheal.harness.checkers.eventual.checker import check_eventual
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.transactions import ISOLATIONS
 from cutheal.harness.checkers.verdict import conclude
-from cutheal.masking import PSEUDONYM
+from cutheal.output.masking import PSEUDONYM
 
 BUDGET_REAL_S = 60.0
 """The default time limit for a linearizability search."""

@@ -10,7 +10,7 @@ from enum import Enum, StrEnum
 from math import inf
 from operator import itemgetter
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 Value = Hashable
 """A JSON value in a form that can be compared and hashed. `frozen` makes one."""

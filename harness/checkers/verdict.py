@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol
 
-from cutheal.errors import CuthealError
-from cutheal.excerpt import pluralize, printable
 from cutheal.harness.checkers.formatting import explain_first, format_key, format_operation, one_line_summary
 from cutheal.harness.checkers.operation import ABSENT, Operation, Value
+from cutheal.outcomes.errors import CuthealError
+from cutheal.output.excerpt import pluralize, printable
 
 EXAMPLES_MAX = 4
 """A message has so many operations of the first finding that lists elements, for each kind of anomaly."""

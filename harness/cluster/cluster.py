@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any, TypeVar, overload
 
 from cutheal import lazy_types
-from cutheal.clock import Pace, monotonic
-from cutheal.coroutines import wait_in_thread
+from cutheal.execution.clock import Pace, monotonic
+from cutheal.execution.coroutines import wait_in_thread
+from cutheal.harness.cluster.check_log import Histories
 from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.leaders.role_logs import skimming_logs
@@ -34,9 +35,13 @@ from cutheal.harness.faults.topology import Grudge
 from cutheal.harness.machine.processes import Exit
 from cutheal.harness.machine.waits.waiting import POLL_MIN_REAL_S
 from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
+from cutheal.harness.network.modes import require_proxies, require_switch
+from cutheal.harness.plan.group import Part
 from cutheal.harness.programs.distributed import HostPort
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import View
+
+# ruff: noqa: PLC0415 - an optional part is imported when a test first uses it
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -64,15 +69,17 @@ class Cluster(NodecoreClusterMembers):
         self.parts = ClusterParts(deployment, mode, keys, perform=lambda call: call.on(self))
         self._deployment, self._faults, self._waits = deployment, self.parts.faults, self.parts.waits
         self._release = release
-        self.program = deployment.spec.program
-        """The system under test."""
+        self._seed, self._created_at = deployment.seed, monotonic()
+        template = deployment.plan.template
+        self.program = template.program if template else deployment.plan
+        """The system under test. With several programs, its `name` and `connect` are those of all of them."""
         self.links = deployment.links
         """The network between the endpoints. `print(cluster.links.matrix())` shows its connectivity."""
         self.faults = self._faults.injected
         """All network, clock and disk faults so far, including those that are healed."""
         self.recordings = self._faults.recordings
         """The observers that are notified of new faults and nodes."""
-        self.histories = self.parts.histories
+        self.histories = self.parts.features[Histories].paths
         """The history files that `record` and `check` have written, or are writing."""
         self.topology = Topologies(self.parts, deployment.seed)
         """Creates random partition shapes, as in `cluster.grudge(cluster.topology.minority(leader=True))`."""
@@ -85,13 +92,15 @@ class Cluster(NodecoreClusterMembers):
     def __getitem__(self, name: str) -> Any:
         """Return the node, the client or the `RunningSystem` of this name, as in `cluster["s1"]`."""
         if part := self._deployment.systems.get(name):
-            return self.parts.running_system(part, self.check)
+            return self._running_system(part)
         return self._deployment[name]
 
     @cached_property
     def nemesis(self) -> "lazy_types.NemesisFactory":
         """Injects random faults during a block, as in `with cluster.nemesis(seed=7, for_s=60): ...`."""
-        return self.parts.create_nemesis()
+        from cutheal.harness.cluster.nemesis.factory import NemesisFactory
+
+        return NemesisFactory(self.parts, self._seed, self._created_at)
 
     @property
     def url(self) -> str:
@@ -156,7 +165,14 @@ class Cluster(NodecoreClusterMembers):
         self._only_system("primary_delay_real_s").primary_delay_real_s = delay_real_s
 
     def _only_system(self, member: str) -> "lazy_types.RunningSystem":
-        return self.parts.running_system(self.parts.only_system(member), self.check)
+        from cutheal.harness.cluster.systems.failover import only_system
+
+        return self._running_system(only_system(self._deployment.plan, member))
+
+    def _running_system(self, part: Part) -> "lazy_types.RunningSystem":
+        from cutheal.harness.cluster.systems.running_system import RunningSystem
+
+        return RunningSystem(self.parts, part, self.check)
 
     @property
     def nodes(self) -> list[Node]:
@@ -342,7 +358,9 @@ class Cluster(NodecoreClusterMembers):
             Unsupported: There is no leader, as in Galera, or several, or no node that could succeed it.
             ConditionNotMet: No successor took over in time.
         """
-        return self.parts.fail_over(target, by, key, within_s)
+        from cutheal.harness.cluster.systems.failover import Failover
+
+        return Failover(self.parts, target, by, key, within_s).run()
 
     def drill(  # noqa: PLR0913 - all but two are optional keywords
         self,
@@ -386,8 +404,8 @@ class Cluster(NodecoreClusterMembers):
             NodeDied: The application has exited, and has no `restart=`.
             Unsupported: There is no single ready-made system, or it cannot go through the event.
         """
-        from cutheal.harness.cluster.drills.drill import Drill  # noqa: PLC0415 - optional part
-        from cutheal.harness.cluster.drills.plan import DrillPlan  # noqa: PLC0415
+        from cutheal.harness.cluster.drills.drill import Drill
+        from cutheal.harness.cluster.drills.plan import DrillPlan
 
         plan = DrillPlan(event, operation, done, allow, node, for_s, within_real_s, callers, key)
         return Drill(self.parts, plan).start()
@@ -399,7 +417,9 @@ class Cluster(NodecoreClusterMembers):
             cluster.fail_over()
             cluster.restore()  # The next test can use the same cluster.
         """
-        self.parts.restore()
+        from cutheal.harness.cluster.systems.restoration import restore_cluster
+
+        restore_cluster(self.parts)
 
     def on_log(
         self, pattern: str | re.Pattern[str], *, node: Node | str | None = None, after: int = 0
@@ -418,7 +438,9 @@ class Cluster(NodecoreClusterMembers):
             node: The node whose log is watched. The default is all of them.
             after: How many matching lines are ignored first.
         """
-        return self.parts.triggers.on_log(pattern, node, after)
+        from cutheal.harness.cluster.triggers.triggers import Triggers
+
+        return Triggers(self.parts).on_log(pattern, node, after)
 
     def on_message(
         self,
@@ -448,7 +470,9 @@ class Cluster(NodecoreClusterMembers):
         Raises:
             Unsupported: The cluster is not in namespace mode.
         """
-        return self.parts.triggers.on_message(source, target, CutScope(port, matching, times=1, after=after))
+        from cutheal.harness.cluster.triggers.triggers import Triggers
+
+        return Triggers(self.parts).on_message(source, target, CutScope(port, matching, times=1, after=after))
 
     def lose_power(self, seed: int | None = None) -> "dict[str, lazy_types.LostPower]":
         """Cut the power of all nodes at once, and return what each one lost. See `Node.lose_power`.
@@ -495,7 +519,10 @@ class Cluster(NodecoreClusterMembers):
                 the recording is too large, or the test has changed a running node's files or the members.
             FaultNotApplied: No node has changed a file during the block.
         """
-        return self.parts.crash_points(power_loss=power_loss, budget_real_s=budget_real_s, part=part)
+        from cutheal.harness.cluster.crash_points.points import crash_points_of
+        from cutheal.harness.cluster.crash_points.selection import PointSelection
+
+        return crash_points_of(self.parts, PointSelection(budget_real_s, part), power_loss=power_loss)
 
     def heal(self) -> None:
         """Heal every network, clock and disk fault, and verify the result.
@@ -837,6 +864,7 @@ class Cluster(NodecoreClusterMembers):
         no_answer: Sequence[type[Exception]] = (),
         conflicts: str | None = None,
         durable: bool | None = None,
+        replicas: Sequence[Node | str] = (),
         **functions: Callable[..., Any],
     ) -> "lazy_types.CheckedWorkload":
         """Run concurrent clients for the duration of a `with` block, then check their history.
@@ -865,6 +893,7 @@ class Cluster(NodecoreClusterMembers):
             no_answer: Further exceptions after which the outcome of an operation is unknown.
             conflicts: For "eventual", as in `check_replication`.
             durable: For "eventual", as in `check_replication`.
+            replicas: For "eventual", as in `check_replication`.
             functions: Your own operations. Each takes a connection, a key and, if it writes, a value:
                 `add=lambda db, key, value: ...`. `setup` takes a connection and all keys, and is called once
                 before the clients start.
@@ -874,9 +903,9 @@ class Cluster(NodecoreClusterMembers):
             Inconclusive: The checker could not decide, for example because the final read got no response.
             NodeDied: A node exited unexpectedly.
         """
-        from cutheal.harness.cluster.checks import preparation, store_choice  # noqa: PLC0415 - takes 30 ms
+        from cutheal.harness.cluster.checks import preparation, store_choice
 
-        arguments = store_choice.StoreArguments(model, store, nodes, connect, functions)
+        arguments = store_choice.StoreArguments(model, store, nodes, connect, functions, replicas)
         return preparation.prepare_check(self.parts, arguments, plan, within_s, no_answer, conflicts, durable)
 
     def check_replication(  # noqa: PLR0913 - all but one are optional
@@ -887,6 +916,7 @@ class Cluster(NodecoreClusterMembers):
         conflicts: str | None = None,
         durable: bool | None = None,
         nodes: Sequence[Node | str] = (),
+        replicas: Sequence[Node | str] = (),
         for_s: float | None = None,
         within_s: float | None = None,
         connect: Callable[[NodePlan], Any] | None = None,
@@ -913,6 +943,8 @@ class Cluster(NodecoreClusterMembers):
             durable: False if a node keeps its data only in memory. The default is what nodecore or a system
                 states, or True.
             nodes: The nodes that take writes. The default is all. Every node of the store is compared.
+            replicas: The nodes that hold the store's data, if the cluster has others too. By default, cutheal
+                guesses them from their programs.
             for_s: How long a fault lasts, in scaled seconds. The default is 3 s on the nodes' clocks.
             within_s: How long the nodes then get to agree. The default is 30 s on their clocks.
             connect: As in `check`.
@@ -933,7 +965,7 @@ class Cluster(NodecoreClusterMembers):
             Unsupported: The store has fewer than three nodes, or cannot go through the scenario.
             NodeDied: A node exited unexpectedly.
         """
-        from cutheal.harness.cluster.replication import preparation  # noqa: PLC0415 - loaded on first use
+        from cutheal.harness.cluster.replication import preparation
 
         plan = preparation.ReplicationPlan(
             scenario,
@@ -950,6 +982,7 @@ class Cluster(NodecoreClusterMembers):
             refills,
             budget_real_s,
             part,
+            replicas,
         )
         with skimming_logs():
             return preparation.check_replication(self.parts, plan)
@@ -964,7 +997,9 @@ class Cluster(NodecoreClusterMembers):
                 cluster.run_for(10)
             require(check_acknowledged(recording.history().operations))
         """
-        return self.parts.record()
+        from cutheal.harness.cluster.checks.recording import Recording
+
+        return Recording(self.parts)
 
     def describe(self) -> ClusterReport:
         """Return a snapshot of the nodes and cuts, as a failure report shows them.
@@ -985,7 +1020,7 @@ class Cluster(NodecoreClusterMembers):
         Raises:
             Unsupported: The cluster is not in namespace mode.
         """
-        return self.links.capture(Path(path))
+        return require_switch(self.links, "cluster.capture()").capture(Path(path))
 
     def messages(self, since_ns: int = 0) -> tuple["lazy_types.CapturedMessage", ...]:
         """Return the most recent messages that were captured between nodes.
@@ -1008,7 +1043,7 @@ class Cluster(NodecoreClusterMembers):
             cluster.toxiproxy.create(name="client", listen="127.0.0.1:0", upstream=s1.address)
         """
         self._deployment.mark_unreusable("the test used the Toxiproxy client directly")
-        return self.links.toxiproxy()
+        return require_proxies(self.links, "cluster.toxiproxy").toxiproxy()
 
     def stall_warning(self, since: float) -> str:
         """Return a warning if this machine stalled for long enough to cause a failure, and "" otherwise.
@@ -1031,7 +1066,6 @@ class Cluster(NodecoreClusterMembers):
             cluster.close()  # frees its slots for the next cluster
         """
         try:
-            self.parts.end_triggers(requires_events=False)
-            self.parts.settle_failovers()
+            self.parts.before_close()
         finally:
             self._release()

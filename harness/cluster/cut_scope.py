@@ -1,6 +1,6 @@
 """The arguments that narrow a cut or a trigger down to one port or to single requests."""
 
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple
 
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.selector import (
@@ -12,10 +12,6 @@ from cutheal.harness.faults.selector import (
     check_selective_kind,
     make_selector,
 )
-from cutheal.harness.network.interface import Network
-
-if TYPE_CHECKING:
-    from cutheal.harness.network.namespaces.switch_faults import SwitchFaults
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -43,9 +39,3 @@ class CutScope(NamedTuple):
                 f"direction: expected 'requests', got {self.direction!r}; only a link can delay one reply"
             )
         return selector
-
-
-def require_switch(network: Network, feature: str) -> "SwitchFaults":
-    """Return the network if it can look into packets. Otherwise raise Unsupported with the remedy."""
-    network.require_hosts(feature)
-    return cast("SwitchFaults", network)

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cutheal.ctrl_c import interrupt_deferred
+from cutheal.execution.ctrl_c import interrupt_deferred
 from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder
 from cutheal.harness.cluster.node_warnings import NodeWarnings
 from cutheal.harness.cluster.nodes.addresses import check_cut
@@ -20,8 +20,7 @@ from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.cluster.placement import Placement
 from cutheal.harness.cluster.roster import CheckedServer, ClientProcess, Roster
 from cutheal.harness.cluster.secret import cluster_secret
-from cutheal.harness.cluster.spec import ClusterSpec, check_fits
-from cutheal.harness.cluster.start_order import OrderedStart, Step, plan_start
+from cutheal.harness.cluster.start_order import OrderedStart
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.active import ActiveFault, FaultCallback
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
@@ -34,12 +33,14 @@ from cutheal.harness.machine.processes.process import KILL_TIMEOUT_REAL_S, Proce
 from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
+from cutheal.harness.network.modes import require_proxies
+from cutheal.harness.plan.cluster_plan import ClusterPlan
+from cutheal.harness.plan.group import Part
+from cutheal.harness.plan.node_spec import NodeSpec
 from cutheal.harness.programs.distributed import HostPort
-from cutheal.harness.programs.external import ExternalProgram
-from cutheal.harness.programs.part import Part
-from cutheal.harness.programs.plan import Address, NodePlan, Ports
-from cutheal.harness.programs.protocol import Capability, View, logs_timestamps, names_of_container
-from cutheal.harness.programs.system import program_of
+from cutheal.harness.programs.node_plan import Address, NodePlan, Ports
+from cutheal.harness.programs.protocol import Capability, View
+from cutheal.harness.resolver.settings import check_fits
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.nodes.disk import NodeDisk
@@ -60,7 +61,7 @@ class Deployment(Roster):
 
     def __init__(  # noqa: PLR0913 - these are the resources of the session that a cluster uses
         self,
-        spec: ClusterSpec,
+        plan: ClusterPlan,
         *,
         timeouts: TimeoutPolicy,
         links: Network,
@@ -73,7 +74,7 @@ class Deployment(Roster):
         on_progress: Callable[[str], None],
         environment: Mapping[str, str],
     ) -> None:
-        super().__init__(spec, timeouts, links)
+        super().__init__(plan, timeouts, links)
         self.seed = seed
         """The seed for clients and random partitions. It changes when another test reuses the deployment."""
         self.placement = Placement(seed)
@@ -91,8 +92,6 @@ class Deployment(Roster):
         self._slots = slots
         self._on_progress = on_progress
         self._secret = cluster_secret(seed)
-        self.start_plan: dict[Step, list[Step]] = {}
-        """The order in which the initial nodes are started and formed."""
         self._initial_nodes: list[Node] = []
         self._nodes_created = 0
         self._disks: list[NodeDisk] = []
@@ -109,16 +108,15 @@ class Deployment(Roster):
 
     def start_nodes(self) -> None:
         """Create the initial nodes, and start all of those at once that wait for no other."""
-        programs = {name: program_of(self.spec.program, name) for name in self.spec.names}
-        self.start_plan = plan_start(programs, self.systems.values())
-        self.links.follow(self._root_pids, self._check_cut)
-        self._initial_nodes = self._create_nodes(self.spec.names)
+        if self.proxies:
+            self.proxies.follow(self._root_pids, self._check_cut)
+        self._initial_nodes = self._create_nodes(self.plan.specs)
         for key, part in self.systems.items():
             self._create_primary(key, part)
         self._write_members_files(self._initial_nodes)
-        first = {step.names[0] for step in self.start_plan if not step.needs_ready}
+        first = {step.names[0] for step in self.plan.start_steps if not step.needs_ready}
         self._start_initial([node for node in self._initial_nodes if node.name in first])
-        if not logs_timestamps(self.spec.program):
+        if not all(spec.logs_timestamps for spec in self.plan.specs):
             self._cleanup.callback(Arrivals(lambda: [node.log for node in self.nodes]).close)
 
     def _create_primary(self, key: str, part: Part) -> None:
@@ -128,7 +126,7 @@ class Deployment(Roster):
         def find_primary(current: str | None) -> str | None:
             return Formation(self, self.leaders, part).primary(current)
 
-        servers = part.voters or list(filter(part.serves_clients, part.programs))
+        servers = part.voters or part.writers
         server = next(node for node in self._initial_nodes if node.name in servers)
         forwarder, port = self.links.forwarder_of(server.name, str(part)), Address(server.address).port
         address = HostPort(forwarder.reserve_primary(port), port)
@@ -138,26 +136,24 @@ class Deployment(Roster):
 
     def finish_start(self, cluster: object, within_s: float) -> None:
         """Start the nodes that wait for others, and call each `form=` with the cluster and its nodes."""
-        order = OrderedStart(self.start_plan, self._initial_nodes, Waits(self), within_s)
+        order = OrderedStart(self.plan.start_steps, self._initial_nodes, Waits(self), within_s)
         order.run(lambda node: self._start_initial([node]), lambda form, nodes: form(cluster, nodes))
 
     def _start_initial(self, nodes: Sequence[Node]) -> None:
-        prepared = [node.program for node in self.nodes]
+        prepared = {node.state.spec.family for node in self.nodes}
         for node in nodes:
-            if (
-                isinstance(node.program, ExternalProgram)
-                and node.program.before
-                and node.program not in prepared
-            ):
-                node.lifecycle.run_before(node.program.before)
-                prepared.append(node.program)
+            spec = node.state.spec
+            if spec.before and spec.family not in prepared:
+                node.lifecycle.run_before(spec.before)
+                prepared.add(spec.family)
         self.node_warnings.on_start()
         launches = [node.lifecycle.launch() for node in nodes]
         with interrupt_deferred():
             for node, process in zip(nodes, self._launcher.spawn_all(launches), strict=True):
                 node.lifecycle.adopt_process(process)
             self.nodes = [node for node in self._initial_nodes if node.state.last_process]
-        self.links.refresh_processes()
+        if self.proxies:
+            self.proxies.refresh_processes()
 
     def admit_temporary_node(self) -> None:
         """Let the next `add_node` go ahead even if no slots are free, because its node soon leaves again."""
@@ -165,12 +161,14 @@ class Deployment(Roster):
 
     def add_node(self) -> Node:
         """Start a new node once all running nodes know it, so that they queue their later changes for it."""
-        self.spec.require_growth("cluster.add_node()")
+        self.plan.require_growth("cluster.add_node()")
         existing = list(self.nodes)
         count = len(existing) + 1
-        check_fits(count, self.timeouts.time_scale, usable_cores(), self.spec.program.calls_per_pair_s)
+        check_fits(count, self.timeouts.time_scale, usable_cores(), self.plan.calls_per_pair_s)
         self._slots.fit(count)
-        (node,) = self._create_nodes([f"s{self._nodes_created + 1}"])
+        name = f"s{self._nodes_created + 1}"
+        (node,) = self._create_nodes([self.plan.spec_of(name)])
+        self._change_plan(self.plan.with_node(name))
         node.plan = replace(node.plan, is_added=True)
         try:
             self._write_members_files([*existing, node])
@@ -179,7 +177,7 @@ class Deployment(Roster):
                 node.lifecycle.adopt_process(self._launcher.spawn(node.lifecycle.launch()))
                 nodes = [*self.nodes, node]
                 self.nodes = sorted(nodes, key=lambda node: node.address) if self._reads_members else nodes
-            self.links.refresh_processes()
+            node.lifecycle.announce_process()
             if self._reads_members:
                 Waits(self).wait(f"{node.name} to respond", node.view_or_reason, _is_view, START_WITHIN_S)
             else:
@@ -194,7 +192,7 @@ class Deployment(Roster):
 
     def remove_node(self, node: Node) -> None:
         """Stop a node once no other node lists it, so that no client's write is forwarded to it."""
-        self.spec.require_growth(f"cluster.remove_node({node.name})")
+        self.plan.require_growth(f"cluster.remove_node({node.name})")
         remaining = [other for other in self.nodes if other is not node]
         if not remaining:
             raise ValueError(f"{node.name} is the last node and cannot be removed; use cluster.close()")
@@ -238,7 +236,9 @@ class Deployment(Roster):
         paused = [node.name for node in self.nodes if node.condition is ProcessState.PAUSED]
         if paused:
             raise ValueError(f"{', '.join(paused)} cannot be reconfigured while paused; resume it first")
-        self.links.check(server.address, server.name)
+        require_proxies(self.links, f"cluster.probe_links({server.address!r})").check(
+            server.address, server.name
+        )
         self.servers.append(server)
         for node in self.nodes:
             node.plan = self.links.plan_with(node.plan, self.node_addresses)
@@ -256,7 +256,6 @@ class Deployment(Roster):
         """Return the reasons why no other test may get this cluster, however it is reset."""
         obstacles = {
             "it is closed": self.is_closed,
-            "nodes were added or removed": self._nodes_created != self.spec.nodes or bool(self.removed),
             "a node was upgraded": any(map(self._is_upgraded, self.nodes)),
             "a thread of a node has died": self.node_warnings.has_lost_thread,
             "a link is still cut": bool(self.links.describe_cut_links()),
@@ -301,7 +300,7 @@ class Deployment(Roster):
     @property
     def _reads_members(self) -> bool:
         """Whether running nodes follow their members file. Others get new members only when they start."""
-        return Capability.GROWTH in self.spec.program.capabilities
+        return Capability.GROWTH in self.plan.capabilities
 
     @staticmethod
     def _is_upgraded(node: Node) -> bool:
@@ -312,7 +311,8 @@ class Deployment(Roster):
         running = [node for node in self.nodes if node.state.condition in UP]
         for node in self.nodes:
             node.state.is_closed = True
-        self.links.remove_containers()
+        if self.links.uses_namespaces:  # One call for all, because each call to an engine is slow.
+            self.links.require_hosts("close").remove_containers()
         with ExitStack() as disk_overrides:  # A process cannot exit while it waits for a slow disk.
             for disk in self._disks:
                 disk_overrides.enter_context(disk.delays_suspended())
@@ -327,16 +327,19 @@ class Deployment(Roster):
         for node in (*self.nodes, *self.removed):
             node.close()
 
-    def _create_nodes(self, names: Sequence[str]) -> list[Node]:
-        """Assign addresses to new nodes, ascending in the order of their names, and create their links."""
-        self._nodes_created += len(names)
-        ports = self.links.open(names)
-        return [self._create_node(name, ports[name]) for name in names]
+    def _change_plan(self, plan: ClusterPlan) -> None:
+        self.plan = plan
+        self.mark_unreusable("nodes were added or removed")
 
-    def _create_node(self, name: str, ports: Ports) -> Node:
-        program = program_of(self.spec.program, name)
-        is_container = bool(names_of_container(program))
-        has_disk = self.spec.disk and (not is_container or _can_mount_in_containers())
+    def _create_nodes(self, specs: Sequence[NodeSpec]) -> list[Node]:
+        """Assign addresses to new nodes, ascending in the order of their names, and create their links."""
+        self._nodes_created += len(specs)
+        ports = self.links.open(specs)
+        return [self._create_node(spec, ports[spec.name]) for spec in specs]
+
+    def _create_node(self, spec: NodeSpec, ports: Ports) -> Node:
+        name, is_container = spec.name, spec.container is not None
+        has_disk = self.plan.disk and (not is_container or _can_mount_in_containers())
         plan = NodePlan(
             name=name,
             client_address=ports.doors.get("", ports.client),
@@ -346,16 +349,16 @@ class Deployment(Roster):
             members=(ports.client,),
             dial=(),
             time_scale=self.timeouts.time_scale if self.speed == 1 else 1.0,
-            options=self.spec.variant_of(name).options,
+            options=spec.variant.options,
             identity=self._secret,
-            config=self.spec.config,
+            config=self.plan.config,
             log_level=self._log_level,
             data_dir=str(self.directory / name),
             disk=has_disk,
             members_file=str(self.directory / f"{name}.members"),
         )
         log = self._log(name)
-        state = NodeState(plan, self.spec.program, self.links, log, self._record_fault, self._on_progress)
+        state = NodeState(plan, spec, self.links, log, self._record_fault, self._on_progress)
         node = Node(state, self._launcher)
         node.lifecycle.environment = self._environment
         node.lifecycle.before_fault = self.node_warnings.before_fault
@@ -395,6 +398,7 @@ class Deployment(Roster):
             self.nodes.remove(node)
             self.removed.append(node)
         self.links.remove(node.name)
+        self._change_plan(self.plan.without_node(node.name))
 
     def _write_members_files(self, members: Sequence[Node]) -> None:
         """Rewrite the members file of each of these nodes. One that is down or paused reads it later."""

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.programs.container_status import ContainerReport
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt
 
 
 def describe_failed_services(nodes: Iterable[Node]) -> str | None:

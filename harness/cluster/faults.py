@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Protocol, cast
 
 from msgspec import structs
 
-from cutheal.ctrl_c import interrupt_deferred
-from cutheal.harness.cluster.cut_scope import CutScope, require_switch
+from cutheal.execution.ctrl_c import interrupt_deferred
+from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Endpoint
@@ -25,6 +25,7 @@ from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.model import NetworkFault
 from cutheal.harness.faults.selector import describe_selected_cut
 from cutheal.harness.faults.topology import Grudge, groups
+from cutheal.harness.network.modes import require_switch
 from cutheal.harness.network.traffic_wait import await_traffic
 from cutheal.harness.programs.protocol import Capability
 
@@ -58,7 +59,8 @@ class ClusterFaults:
         """The observers that are notified of new faults and nodes."""
         self.untested: dict[object, str] = {}
         """Why a trigger or a cut of single requests has tested nothing, if no exception has said so yet."""
-        deployment.links.on_restored = lambda: record_instant_fault(PROXY_BACKEND_REPLACED, self.record)
+        if deployment.proxies:
+            deployment.proxies.on_restored = lambda: record_instant_fault(PROXY_BACKEND_REPLACED, self.record)
         deployment.on_fault = self.record
 
     def partition(self, sides: Iterable[Collection[Endpoint]], cut: Cut | str, scope: CutScope) -> ActiveCut:

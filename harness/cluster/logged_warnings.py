@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable
 
-from cutheal.excerpt import excerpt, join_words, pluralize
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.machine.logs.notable_lines import NotableLine, Weight, notable_lines
 from cutheal.harness.machine.logs.repeated_lines import shape_of
 from cutheal.harness.machine.logs.watched_logs import QUOTE_CHARS_MAX
+from cutheal.output.excerpt import excerpt, join_words, pluralize
 
 WARNINGS_MAX = 3
 
@@ -22,7 +22,7 @@ def new_warnings(nodes: Iterable[Node], since: float = 0.0, *, quoted: str = "")
     by_shape: dict[str, tuple[NotableLine, list[str]]] = {}
     for node in nodes:
         mark = node.state.first_fault_mark(since)
-        if mark is None or not (node.lifecycle.is_users or node.state.part):
+        if mark is None or not (node.state.spec.is_users or node.state.part):
             continue
         for notable in notable_lines(node.log, mark):
             if notable.weight >= Weight.TROUBLE:

@@ -2,11 +2,10 @@
 
 from pathlib import Path
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.shared_files import describe_shared_files
-from cutheal.harness.programs.protocol import names_of_container
-from cutheal.verdicts import Observation
+from cutheal.outcomes.verdicts import Observation
 
 
 class NodeWarnings:
@@ -22,7 +21,7 @@ class NodeWarnings:
     def watch(self, node: Node) -> None:
         """Include a node that has not been started yet."""
         self._all_nodes.append(node)
-        if node.lifecycle.is_users:
+        if node.state.spec.is_users:
             self._nodes.append(node)
 
     def on_start(self) -> None:
@@ -38,7 +37,7 @@ class NodeWarnings:
         for node in self._nodes:
             node.lifecycle.journal.read()
             process = node.state.last_process
-            if process and process.is_alive and not names_of_container(node.program):
+            if process and process.is_alive and not node.state.spec.container:
                 for pid in process.live_pids:
                     node.lifecycle.journal.note_open_files(pid)
 

@@ -124,11 +124,17 @@ def start_agent(
     cluster.check_name_is_free(name)
     _check_agent(name, (*services, *subscribes), instances)
     node_addresses = cluster.node_addresses
-    servers = cluster.links.link_client(name, node_addresses)
+    proxies = cluster.proxies
+    if proxies is None:
+        raise Unsupported(
+            f"the client {name} cannot have proxied links with netns=True; use cluster.host({name!r}), "
+            "which gives a client its own network namespace"
+        )
+    servers = proxies.link_client(name, node_addresses)
     push_addresses: dict[str, str] = {}
     if subscribes:
         cluster.mark_unreusable("an agent subscribed to pushes")
-        push_addresses = cluster.links.open_datagram_links(name, list(node_addresses))
+        push_addresses = proxies.open_datagram_links(name, list(node_addresses))
     plan = AgentPlan(
         name=name,
         ip=f"10.0.0.{len(cluster.clients) + 1}",
@@ -147,7 +153,7 @@ def start_agent(
     cluster.add_client(agent)
     if subscribes:
         listening = agent.wait_listening(within_s=LISTEN_WITHIN_S)
-        cluster.links.forward_datagrams(name, listening, lambda: agent.is_running)
+        proxies.forward_datagrams(name, listening, lambda: agent.is_running)
     return agent
 
 

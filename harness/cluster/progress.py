@@ -3,8 +3,8 @@
 from collections.abc import Callable, Sequence
 from threading import get_ident
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt
+from cutheal.execution.clock import monotonic
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt
 
 STEP_INTERVAL_REAL_S = 60.0
 """A check that proceeds as usual names its step this often. Most have ended before the first line."""

@@ -3,23 +3,23 @@
 Waits and snapshots need only this much. `Deployment` extends it with starting and stopping.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
-from cutheal.clock import Pace
+from cutheal.execution.clock import Pace
 from cutheal.harness.cluster.leaders.role_logs import RoleLogs
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.faults.topology import EndpointOrName, HasName
 from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.machine.processes import Process
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
-from cutheal.harness.programs.part import Part
+from cutheal.harness.network.modes import proxies_of
+from cutheal.harness.plan.cluster_plan import ClusterPlan
+from cutheal.harness.plan.group import Part
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
-from cutheal.harness.programs.system import parts_of
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.systems.own_connections import OwnConnections
@@ -65,12 +65,15 @@ class ClientProcess(Protocol):
 class Roster:
     """The nodes, client processes, client hosts and health-checked servers of one cluster."""
 
-    def __init__(self, spec: ClusterSpec, timeouts: TimeoutPolicy, links: Network) -> None:
-        self.spec = spec
+    def __init__(self, plan: ClusterPlan, timeouts: TimeoutPolicy, links: Network) -> None:
+        self.plan = plan
+        """The description of the present nodes."""
         self.timeouts = timeouts
         self.links = links
-        self.systems = parts_of(spec.program)
-        """The whole systems, by their keys."""
+        self.proxies = proxies_of(links)
+        """The network again, with what only proxies can do. It is None in namespace mode."""
+        self.replica_guess: str | None = None
+        """Which nodes the latest check has only guessed to be one store, for the report of a failure."""
         self.is_closed = False
         self.nodes: list[Node] = []
         self.removed: list[Node] = []
@@ -83,6 +86,11 @@ class Roster:
         """The primary address of each whole system that has one, by its key."""
         self.own_connections: dict[str, OwnConnections] = {}
         """The connections that cutheal itself has made to each node of a whole system."""
+
+    @property
+    def systems(self) -> Mapping[str, Part]:
+        """The whole systems, by their keys."""
+        return self.plan.parts
 
     @property
     def speed(self) -> float:
@@ -130,24 +138,23 @@ class Roster:
         expanded: list[T | str] = []
         for endpoint in endpoints:
             part = self.systems.get(endpoint) if isinstance(endpoint, str) and endpoint else None
-            expanded += part.programs if part else [endpoint]
+            expanded += part.members if part else [endpoint]
         return expanded
 
-    def systems_of_one_program(self) -> dict[str, Part]:
-        """Return the system that the nodes form, if they run one program that names it, like `systems`."""
-        system = self.spec.variant.system
-        return {"": Part("", system(), {node.name: node.program for node in self.nodes})} if system else {}
+    def nodes_named(self, names: Collection[str]) -> list[Node]:
+        """Return those of some nodes that are members and have been started, in the cluster's order."""
+        return [node for node in self.nodes if node.name in names]
 
     def nodes_of(self, part: Part) -> list[Node]:
         """Return the nodes of a whole system that have been started."""
-        return [node for node in self.nodes if node.name in part.programs]
+        return self.nodes_named(part.members)
 
     def nodes_for_clients(self, targets: Iterable[Node | str]) -> list[Node]:
         """Return some nodes, with those that serve a system's clients in place of its key."""
         nodes: list[Node] = []
         for target in targets:
             if isinstance(target, str) and (part := self.systems.get(target)):
-                nodes += [node for node in self.nodes_of(part) if part.serves_clients(node.name)]
+                nodes += self.nodes_named(part.writers)
             else:
                 nodes.append(self.node(target))
         return nodes
@@ -166,4 +173,4 @@ class Roster:
         if self.is_closed:
             raise Unsupported(f"{call}: the cluster is closed")
         if capability:
-            require(self.spec.program, capability, call)
+            require(self.plan, capability, call)

@@ -25,19 +25,16 @@ from threading import Lock
 
 from msgspec import Struct, field
 
-from cutheal.clock import is_virtual, monotonic
 from cutheal.dependencies import CLUSTER, require
-from cutheal.harness.cluster import spec as specs
+from cutheal.execution.clock import is_virtual, monotonic
 from cutheal.harness.cluster.cluster import Cluster
 from cutheal.harness.cluster.deployment import Deployment
-from cutheal.harness.cluster.nodes.environment import is_ready_made
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.placement import Placement
 from cutheal.harness.cluster.reuse.pool import ClusterPool, PooledCluster
 from cutheal.harness.cluster.reuse.reset import self_verified_links
 from cutheal.harness.cluster.reuse.search_speed import AcceleratedStarts, SpeedChoice
 from cutheal.harness.cluster.secret import cluster_secret
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.start_order import order_hint
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import NodeDied
@@ -52,14 +49,17 @@ from cutheal.harness.machine.sockets.open_connections import connected_to
 from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
+from cutheal.harness.network.modes import require_proxies
 from cutheal.harness.network.proxies.backend_process import BackendProcess
 from cutheal.harness.network.proxies.backends import Backend
 from cutheal.harness.network.proxies.link_network import LinkNetwork
 from cutheal.harness.network.proxies.session_backends import SessionBackends
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
-from cutheal.harness.programs.protocol import ProgramError, Unsupported, View, prepare, uses_netns
-from cutheal.harness.programs.system import parts_of
+from cutheal.harness.plan.cluster_plan import ClusterPlan
+from cutheal.harness.programs.protocol import ProgramError, Unsupported, View
 from cutheal.harness.programs.variant import SLOTS_PER_NODE
+from cutheal.harness.resolver import settings
+from cutheal.harness.resolver.clusters import prepare
 
 # ruff: noqa: PLC0415 - an optional part is imported when a test first uses it
 
@@ -100,7 +100,7 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
     worker: str = "master"
     links: str = "auto"
     allowed_users: tuple[int, ...] = ()
-    time_scale: float = specs.TIME_SCALE_DEFAULT
+    time_scale: float = settings.TIME_SCALE_DEFAULT
     speed: float | None = None
     seed: int = 0
     node_log_level: str = "info"
@@ -120,9 +120,9 @@ class Session:
 
     def __init__(self, options: SessionOptions) -> None:
         require(*CLUSTER)
-        specs.check_time_scale(options.time_scale)
+        settings.check_time_scale(options.time_scale)
         if options.speed is not None:
-            specs.check_speed(options.speed)
+            settings.check_speed(options.speed)
         self.options = options
         self._clusters_per_owner = Counter[str]()
         self._cluster_numbers = count(1)
@@ -164,7 +164,7 @@ class Session:
 
     def cluster(
         self,
-        spec: ClusterSpec,
+        plan: ClusterPlan,
         *,
         owner: str,
         on_wait: Callable[[str], None] = lambda _: None,
@@ -176,7 +176,7 @@ class Session:
         """Start a cluster, or reuse an idle one. Return it when it is ready and its links are verified.
 
         Args:
-            spec: The cluster to start.
+            plan: The cluster to start.
             owner: The user of the cluster, such as a test's ID.
             on_wait: Receives a message after a second of waiting for slots, and whenever that time doubles.
             on_created: Receives the cluster before it is ready, and must close it. This lets the caller
@@ -193,9 +193,9 @@ class Session:
         """
         __tracebackhide__ = True
         start = monotonic()
-        choice = self._speed(spec)
+        choice = self._speed(plan)
         speed = choice.speed or 1.0
-        if placement is None and (pooled := self.reuse.take(spec, speed, self.options.environment())):
+        if placement is None and (pooled := self.reuse.take(plan, speed, self.options.environment())):
             pooled.deployment.seed = self._next_seed(owner)
             mode = replace(pooled.mode, speed_reason=choice.reason)
             cluster = Cluster(pooled.deployment, pooled.release.close, mode, pooled.keys)
@@ -206,17 +206,17 @@ class Session:
             return cluster
         if speed > 1:
             _require_dilation(speed)
-        prepare(spec.program, on_progress)
-        time_scale = 1 / choice.speed if choice.speed else self._requested_time_scale(spec)
-        specs.check_fits(spec.nodes_max, time_scale, usable_cores(), spec.program.calls_per_pair_s)
+        plan = prepare(plan, on_progress)
+        time_scale = 1 / choice.speed if choice.speed else self._requested_time_scale(plan)
+        settings.check_fits(plan.nodes_max, time_scale, usable_cores(), plan.calls_per_pair_s)
         start = monotonic()
         with ExitStack() as undo:
-            slots = self._slots_for(spec, time_scale)
+            slots = self._slots_for(plan, time_scale)
             self.clusters_that_fit = max(1, self.slots_capacity // max(1, slots))
             undo.enter_context(self._slots.take(slots, owner=owner, on_wait=on_wait))
             on_phase_timed("slots", monotonic() - start)
             start = monotonic()
-            deployment = self._deploy(spec, owner, on_progress, undo, speed, time_scale, placement)
+            deployment = self._deploy(plan, owner, on_progress, undo, speed, time_scale, placement)
             release = undo.pop_all()
             mode, keys = self._run_mode(deployment, choice.reason), CheckedKeys()
             cluster = Cluster(deployment, release.close, mode, keys)
@@ -241,7 +241,8 @@ class Session:
         try:
             if not self._launcher.is_alive:
                 return self._replace_launcher()
-            messages = [deployment.links.revive() for deployment in self._deployments.values()]
+            networks = [deployment.proxies for deployment in self._deployments.values()]
+            messages = [network.revive() for network in networks if network]
             messages += map(self._revive_proxy_backend, list(self._backends.running.values()))
             return "; ".join(filter(None, messages)) or None
         except LauncherDied:  # It died after the check above.
@@ -298,7 +299,7 @@ class Session:
         """Start the remaining nodes in their order, form the cluster, and wait until all of it works."""
         __tracebackhide__ = True
         deployment = cluster.parts.deployment
-        within_s = boot_timeout_s(deployment.spec.program, cluster.time_scale)
+        within_s = boot_timeout_s(deployment.plan, cluster.time_scale)
         views = None
         try:
             deployment.finish_start(cluster, within_s)
@@ -372,7 +373,7 @@ class Session:
         with ExitStack() as restores:  # Every cluster is restored, even if one of them raises.
             for deployment in self._deployments_on(backend):
                 deployment.mark_unreusable("the proxy backend was replaced")
-                restores.callback(deployment.links.restore, backend.api)
+                restores.callback(require_proxies(deployment.links, "a restore").restore, backend.api)
 
     def _deployments_on(self, backend: BackendProcess) -> list[Deployment]:
         return [
@@ -383,7 +384,7 @@ class Session:
 
     def _deploy(
         self,
-        spec: ClusterSpec,
+        plan: ClusterPlan,
         owner: str,
         on_progress: Callable[[str], None],
         undo: ExitStack,
@@ -395,13 +396,13 @@ class Session:
         __tracebackhide__ = True
         name = f"k{next(self._cluster_numbers)}"
         directory = self.options.directory / name
-        slots = ExtraSlots(self._slots, nodes=spec.nodes_max, per_node=SLOTS_PER_NODE, owner=owner)
+        slots = ExtraSlots(self._slots, nodes=plan.nodes_max, per_node=SLOTS_PER_NODE, owner=owner)
         undo.callback(slots.close)
         seed = placement.seed if placement else self._next_seed(owner)
         deployment = Deployment(
-            spec,
+            plan,
             timeouts=TimeoutPolicy(time_scale, self._canary),
-            links=self._create_network(spec, directory, seed, speed),
+            links=self._create_network(plan, directory, seed, speed),
             seed=seed,
             log_level=self.options.node_log_level,
             directory=directory,
@@ -425,31 +426,31 @@ class Session:
             deployment.placement = Placement(seed, tuple(reserved))
         return deployment
 
-    def _create_network(self, spec: ClusterSpec, directory: Path, seed: int, speed: float) -> Network:
-        has_ready_made_system = any(is_ready_made(part.system) for part in parts_of(spec.program).values())
+    def _create_network(self, plan: ClusterPlan, directory: Path, seed: int, speed: float) -> Network:
+        has_ready_made_system = any(part.is_ready_made for part in plan.parts.values())
         backend = self._backends.choose(has_ready_made_system=has_ready_made_system)
-        if has_ready_made_system or uses_netns(spec.program):
+        if has_ready_made_system or plan.netns:
             self._backends.stop_idle_toxiproxy(in_use=list(self._backend_of.values()))
-        if uses_netns(spec.program):
+        if plan.netns:
             from cutheal.harness.machine.clocks.dilation import ClusterTime
             from cutheal.harness.network.namespaces.hosts.hosts import Hosts
             from cutheal.harness.network.namespaces.namespace_network import NamespaceNetwork, host_names
 
-            time = ClusterTime.start(speed, has_power_cuts=spec.disk)
-            names = host_names(spec.program, spec.names)
-            hosts = Hosts(self._launcher, self._ports, directory, seed, time, names)
-            return NamespaceNetwork(hosts, spec.program, lambda node: spec.variant_of(node).channels)
+            time = ClusterTime.start(speed, has_power_cuts=plan.disk)
+            return NamespaceNetwork(
+                Hosts(self._launcher, self._ports, directory, seed, time, host_names(plan.specs))
+            )
         secret = cluster_secret(seed)
         server = self._backend_of[directory.name] = self._backends.process_of(backend)
         network = LinkNetwork(
             server,
-            spec.program,
+            plan,
             directory=directory,
-            channels={channel: probe(secret) for channel, probe in spec.variant.channels.items()},
+            channels={channel: probe(secret) for channel, probe in plan.specs[0].variant.channels.items()},
             records_messages=self.options.node_log_level == "debug",
         )
         network.watches_traffic = self.options.counts_traffic
-        network.traffic_delay_real_s *= min(1.0, self._requested_time_scale(spec))
+        network.traffic_delay_real_s *= min(1.0, self._requested_time_scale(plan))
         return network
 
     def _close_clusters(self) -> None:
@@ -490,13 +491,13 @@ class Session:
 
     def _run_mode(self, deployment: Deployment, speed_reason: str) -> RunMode:
         # The speedup is only what a search adds. If the user asked for a speed, that is the normal speed.
-        is_speed_requested = deployment.spec.speed is not None or self.options.speed is not None
+        is_speed_requested = deployment.plan.speed is not None or self.options.speed is not None
         speedup = 1.0 if is_speed_requested else deployment.speed
         return RunMode(speedup=speedup, speed_reason=speed_reason)
 
-    def _slots_for(self, spec: ClusterSpec, time_scale: float) -> int:
+    def _slots_for(self, plan: ClusterPlan, time_scale: float) -> int:
         """Return the slots that a cluster takes. With a larger time scale it idles more, and takes fewer."""
-        slots = SLOTS_PER_NODE * spec.nodes_max
+        slots = SLOTS_PER_NODE * plan.nodes_max
         capacity_at_its_scale = capacity_for(usable_cores(), time_scale)
         return ceil(slots * min(1.0, self.slots_capacity / capacity_at_its_scale))
 
@@ -505,20 +506,20 @@ class Session:
         self._clusters_per_owner[owner] += 1
         return Random(f"{self.options.seed} {owner} {self._clusters_per_owner[owner]}").getrandbits(64)
 
-    def _speed(self, spec: ClusterSpec) -> SpeedChoice:
+    def _speed(self, plan: ClusterPlan) -> SpeedChoice:
         """Return the factor by which a cluster's time is accelerated. Without one, its time scale applies."""
-        if spec.speed:
-            choice = SpeedChoice(spec.speed, "the test sets speed=")
-        elif self.options.speed and uses_netns(spec.program):
-            choice = SpeedChoice(min(self.options.speed, spec.max_speed), "--cutheal-speed is set")
+        if plan.speed:
+            choice = SpeedChoice(plan.speed, "the test sets speed=")
+        elif self.options.speed and plan.netns:
+            choice = SpeedChoice(min(self.options.speed, plan.max_speed), "--cutheal-speed is set")
         else:
-            choice = self.reuse.search_speed(spec, self._requested_time_scale(spec))
-        if not uses_netns(spec.program):
+            choice = self.reuse.search_speed(plan, self._requested_time_scale(plan))
+        if not plan.netns:
             return choice._replace(speed=None)
         return SpeedChoice(1.0, "time is virtual") if choice.speed and is_virtual() else choice
 
-    def _requested_time_scale(self, spec: ClusterSpec) -> float:
-        return self.options.time_scale if spec.time_scale is None else spec.time_scale
+    def _requested_time_scale(self, plan: ClusterPlan) -> float:
+        return self.options.time_scale if plan.time_scale is None else plan.time_scale
 
     def _remove_directories(self) -> None:
         """Remove this worker's directory, and the run's too if no other worker has one in it."""

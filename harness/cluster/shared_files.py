@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from cutheal.excerpt import pluralize, printable
 from cutheal.harness.cluster.nodes.journal import NodeJournal
 from cutheal.harness.programs.node_hooks._cutheal_journal import LOG, READ, WRITE
+from cutheal.output.excerpt import pluralize, printable
 
 _NOT_DATA = re.compile(
     r"""

@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from pathlib import Path
 
-from cutheal.excerpt import excerpt, excerpt_of_lines, wrap_long_lines
 from cutheal.harness.cluster.nodes.addresses import wrong_address_hint
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
@@ -17,8 +16,11 @@ from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.waits.interruption import CallBlocked
 from cutheal.harness.machine.waits.watchdog import TimedCalls
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
-from cutheal.harness.programs.protocol import Capability, View, metrics_of, ports_of, version_of
-from cutheal.stacks import describe_blocked
+from cutheal.harness.network.modes import require_switch
+from cutheal.harness.plan.group import Part
+from cutheal.harness.programs.protocol import Capability, View
+from cutheal.output.excerpt import excerpt, excerpt_of_lines, wrap_long_lines
+from cutheal.output.stacks import describe_blocked
 
 VIEW_WITHIN_REAL_S = 15.0
 """A function of the user's that blocks must not keep a failure from being reported."""
@@ -89,6 +91,8 @@ class ClusterReport:
     """The messages between nodes, as captured by their proxies or by the virtual switch."""
     capture: Callable[[Path], object] | None = None
     """Writes the most recent packets to a file. It is None outside namespace mode."""
+    groups: tuple[str, ...] = ()
+    """Lines that say which nodes belong together if there are several groups, and which were only guessed."""
 
     @property
     def endpoints(self) -> tuple[EndpointReport, ...]:
@@ -101,7 +105,7 @@ class ClusterReport:
         for endpoint in self.endpoints:
             lines.append(f"{endpoint.name} {endpoint.address} pid {endpoint.pid} {endpoint.state}")
             lines += [f"    {line}" for line in (*endpoint.view, endpoint.misplaced) if line]
-        lines += [*self._version_lines(), "links cut: " + ("; ".join(self.cuts) or "none")]
+        lines += [*self._version_lines(), *self.groups, "links cut: " + ("; ".join(self.cuts) or "none")]
         return wrap_long_lines("\n".join(lines))
 
     def summary(self) -> str:
@@ -110,7 +114,7 @@ class ClusterReport:
         for endpoint in self.endpoints:
             names_by_state.setdefault(endpoint.state, []).append(endpoint.name)
         lines = ["; ".join(f"{', '.join(names)} {state}" for state, names in names_by_state.items())]
-        lines += self._version_lines()
+        lines += [*self._version_lines(), *self.groups]
         if self.cuts:
             lines.append("links cut: " + excerpt("; ".join(self.cuts), MAX_LINE_LENGTH))
         lines += [excerpt(line, MAX_LINE_LENGTH) for line in self.differences[:MAX_DIFFERENCES]]
@@ -127,8 +131,7 @@ class ClusterReport:
 
 def versions_run(node: Node) -> tuple[str, ...]:
     """Return the versions that a node has run, in order. An upgrade of the settings alone adds none."""
-    programs = [*node.lifecycle.replaced_programs, node.program]
-    return tuple(version for version, _ in groupby(map(version_of, programs)) if version)
+    return tuple(version for version, _ in groupby(spec.version for spec in node.state.specs) if version)
 
 
 def describe_versions(versions: Mapping[str, tuple[str, ...]]) -> str:
@@ -146,7 +149,7 @@ def take_snapshot(roster: Roster, *, in_full: bool = False, lists_keys: bool = T
     running = [node for node in roster.nodes if node.is_running and node.process.is_alive]
     with closing(TimedCalls(VIEW_WITHIN_REAL_S)) as calls:
         views = {node.name: _view_or_problem(node, calls) for node in running}
-    converges = Capability.CONVERGENCE in roster.spec.program.capabilities
+    converges = Capability.CONVERGENCE in roster.plan.capabilities
     differences = disagreements(views, {node.name: node.address for node in running}) if converges else []
     differences += log_differences(views)
     for name, view in views.items():
@@ -159,8 +162,17 @@ def take_snapshot(roster: Roster, *, in_full: bool = False, lists_keys: bool = T
         removed=tuple(_endpoint_report(node, node.address, ()) for node in roster.removed),
         differences=tuple(_with_node_names(line, roster) for line in differences),
         messages=roster.links.messages() if in_full else (),
-        capture=roster.links.capture if roster.links.uses_namespaces else None,
+        capture=None if roster.proxies else require_switch(roster.links, "a capture").capture,
+        groups=_describe_groups(roster),
     )
+
+
+def _describe_groups(roster: Roster) -> tuple[str, ...]:
+    groups = roster.plan.groups
+    names = [
+        f"{group}: {', '.join(group.members)}" if isinstance(group, Part) else str(group) for group in groups
+    ]
+    return tuple(filter(None, [f"groups: {'; '.join(names)}" if groups[1:] else None, roster.replica_guess]))
 
 
 def _node_report(node: Node, views: NodeViews, roster: Roster, *, with_metrics: bool) -> EndpointReport:
@@ -168,13 +180,13 @@ def _node_report(node: Node, views: NodeViews, roster: Roster, *, with_metrics: 
     if view is None:
         return _endpoint_report(node, node.address, ("not running",))
     lines = view.lines if isinstance(view, View) else (view,)
-    if (election := roster.spec.variant_of(node.name).election) and isinstance(view, View):
+    if (election := node.state.spec.variant.election) and isinstance(view, View):
         lines = (str(election.read_role(node)), *lines)
     shown = tuple(_with_node_names(line, roster) for line in excerpt_of_lines(lines))
     report = _endpoint_report(node, node.address, shown)
     has_metrics = with_metrics and isinstance(view, View)
     is_ready = isinstance(view, View) and view.ready
-    declares_port = bool(ports_of(node.program).get(""))
+    declares_port = bool(node.state.spec.ports.get(""))
     # A ready node is evidently reached in some other way than through a port that cutheal has only assumed.
     misplaced = "" if is_ready and not declares_port else wrong_address_hint(node.state)
     return replace(report, misplaced=misplaced, metrics=_metrics(node) if has_metrics else "")
@@ -191,9 +203,10 @@ def _view_or_problem(node: Node, calls: TimedCalls) -> View | str:
 
 
 def _metrics(node: Node) -> str:
+    read = node.state.spec.metrics
     try:
         with outside_hosts():
-            return metrics_of(node.program, node)
+            return read(node) if read else ""
     except node.program.no_answer as error:
         return f"# {error}\n"
 

@@ -1,7 +1,6 @@
 """Decides whether a stall of the machine was long enough to explain a failure."""
 
 from cutheal.harness.cluster.roster import Roster
-from cutheal.harness.programs.protocol import follows_time_scale, shortest_timeout_s
 
 ORDINARY_REAL_S = 0.5
 """A machine that is merely busy delays a thread by less. Without `speed=`, such a delay excuses no failure,
@@ -13,14 +12,13 @@ NOTICEABLE_REAL_S = 0.15
 
 def stall_warning(roster: Roster, since: float, at_least_real_s: float = ORDINARY_REAL_S) -> str:
     """Describe the longest stall since a CLOCK_MONOTONIC time if it was harmful, and return "" otherwise."""
-    program, timeouts = roster.spec.program, roster.timeouts
-    timeout_s = shortest_timeout_s(program)
+    timeouts, timeout_s = roster.timeouts, roster.plan.timeout_s
     is_accelerated = roster.speed > 1
     if is_accelerated:
         stall_real_s, rate = timeouts.worst_since(since), roster.speed
     else:
         stall_real_s = timeouts.worst_freeze_since(since)
-        rate = 1 / timeouts.time_scale if follows_time_scale(program) else 1
+        rate = 1 / timeouts.time_scale if roster.plan.follows_time_scale else 1
     if stall_real_s * rate < timeout_s / 2 or (not is_accelerated and stall_real_s < at_least_real_s):
         return ""
     if is_accelerated:

@@ -4,11 +4,8 @@ A node starts as soon as all that it waits for is ready, so independent parts of
 """
 
 import re
-from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
-from graphlib import CycleError, TopologicalSorter
+from collections.abc import Callable, Mapping, Sequence
 
-from cutheal.failure_facts import attached_facts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import (
     boot_timeout_hint,
@@ -18,9 +15,9 @@ from cutheal.harness.cluster.nodes.startup import (
     with_progress,
 )
 from cutheal.harness.cluster.waiting.waits import BOOT_POLL_REAL_S, NodeDied, Waits
-from cutheal.harness.programs import protocol
-from cutheal.harness.programs.part import Part
-from cutheal.harness.programs.protocol import Program, ProgramError, View
+from cutheal.harness.plan.start_steps import FormingStep, Step
+from cutheal.harness.programs.protocol import View
+from cutheal.outcomes.failure_facts import attached_facts
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -32,72 +29,12 @@ _CONNECTION_ERROR = re.compile(
 
 LOG_LINES_SEARCHED = 20
 
-FormingStep = Callable[..., object]
-
-
-@dataclass(frozen=True, slots=True)
-class Step:
-    """Starts one node, or forms several: with their `form`, or as the system of a `part`."""
-
-    names: tuple[str, ...]
-    needs_ready: tuple[str, ...] = field(compare=False)
-    form: FormingStep | None = field(default=None, compare=False)
-    part: Part | None = field(default=None, compare=False)
-    is_forming: bool = False
-
-    def __str__(self) -> str:
-        return f"{'forming' if self.is_forming else 'starting'} {self.part or ', '.join(self.names)}"
-
-
-def plan_start(programs: Mapping[str, Program], parts: Collection[Part] = ()) -> dict[Step, list[Step]]:
-    """Return the steps that bring a cluster up, each with those that have to come before it.
-
-    The nodes that belong to no whole system are its applications, and start when all systems are formed.
-
-    Raises:
-        ProgramError: A node waits for one that does not exist, or nodes wait for each other.
-    """
-    forming: dict[str, Step] = {}
-    for part in parts:
-        names = tuple(part.programs)
-        forming |= dict.fromkeys(names, Step(names, names, part=part, is_forming=True))
-    starts = {}
-    for name in programs:
-        awaited = (*(() if name in forming else forming), *_awaited_by(name, programs, parts))
-        starts[name] = Step((name,), tuple(dict.fromkeys(awaited)))
-    for name, program in programs.items():
-        if (form := protocol.forming_step(program)) and name not in forming:
-            names = tuple(other for other in programs if protocol.forming_step(programs[other]) == form)
-            forming |= dict.fromkeys(names, Step(names, names, form, is_forming=True))
-    plan = {step: [starts[name] for name in step.names] for step in forming.values()}
-    for name, step in starts.items():
-        # A node cannot wait until its own system is formed, because that takes the node itself.
-        systems = [forming[other] for other in step.needs_ready if other in forming]
-        plan[step] = [starts[other] for other in step.needs_ready]
-        plan[step] += [system for system in systems if name not in system.names]
-    try:
-        TopologicalSorter(plan).prepare()
-    except CycleError as error:
-        cycle = " waits for ".join(map(str, reversed(error.args[1])))
-        raise ProgramError(f"after: the nodes wait for each other: {cycle}") from None
-    return plan
-
-
-def _awaited_by(name: str, programs: Mapping[str, Program], parts: Collection[Part]) -> tuple[str, ...]:
-    keys = [part.key for part in parts]
-    awaited = tuple(other for other in protocol.starts_after(programs[name]) if other not in keys)
-    if unknown := [other for other in awaited if other not in programs]:
-        raise ProgramError(f"after: expected nodes among {', '.join(programs)}, got {unknown[0]!r}")
-    if name in awaited:  # Nodes that the rest of their kind waits for do not wait for each other.
-        return tuple(other for other in awaited if programs[other] != programs[name])
-    return awaited
-
 
 class OrderedStart:
     """Performs the steps of one start.
 
     Args:
-        plan: The result of `plan_start`.
+        plan: The `start_steps` of the cluster's plan.
         nodes: All nodes of the cluster, whether or not they have been started.
         waits: The cluster's waits.
         within_s: How long each step may wait for its nodes, in scaled seconds.
@@ -183,14 +120,14 @@ def order_hint(error: NodeDied, nodes: Sequence[Node]) -> str | None:
     dead = next((node for node in nodes if node_exit and node.name == node_exit.node), None)
     if dead is None or not _CONNECTION_ERROR.search("\n".join(dead.log.last_lines(LOG_LINES_SEARCHED))):
         return None
-    awaited = protocol.starts_after(dead.program)
+    awaited = dead.state.spec.after
     others = [node for node in nodes if node is not dead and node.name not in awaited]
     others = [node for node in others if not (node.state.part or dead.state.part)]  # Systems start first.
     # A node more likely needs another program, such as its database, than one of its own kind.
-    candidates = [node for node in others if node.program != dead.program] or others
+    candidates = [node for node in others if node.state.spec.family != dead.state.spec.family] or others
     if not candidates:
         return None
-    if protocol.names_of_container(dead.program):
+    if dead.state.spec.container:
         remedy = f'depends_on, or after={{"{candidates[0].name}": "healthy"}}'
     else:
         remedy = f'ExternalProgram(..., after=["{candidates[0].name}"])'

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Self
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.faults.catalog import SetClock
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.effects import Effect

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.facts import FaultKind
-from cutheal.verdicts import Case, Observation
+from cutheal.outcomes.verdicts import Case, Observation
 
 _FOR_LINK = "check that the client uses the link's address, and no other that the server advertises"
 _FOR_CUT = (

@@ -11,6 +11,7 @@ from typing import Self, TypeVar
 
 import msgspec
 
+from cutheal.files.text_files import check_json_limits, text_of
 from cutheal.harness.faults.generator import FAULTS, MIXES, FaultGenerator, Sides, kinds_of
 from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.faults.roles import ROLES, check_roles, roles_of
@@ -29,7 +30,6 @@ from cutheal.harness.faults.scheduled import (
     Rot,
     Upgrade,
 )
-from cutheal.text_files import check_json_limits, text_of
 
 # The stored forms of faults are exported from here too, because generated tests import them from this module.
 __all__ = [

@@ -7,8 +7,8 @@ import re
 from dataclasses import dataclass
 from typing import Literal
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.faults.cut import Cut, CutKind
+from cutheal.output.excerpt import pluralize
 
 __tracebackhide__ = True  # a wrong argument is shown at the test's own line
 

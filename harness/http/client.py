@@ -17,12 +17,12 @@ from typing import Any
 from urllib.parse import urlencode
 
 from cutheal import lazy_types
-from cutheal.clock import monotonic_ns
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import monotonic_ns
 from cutheal.harness.http.own_requests import OwnRequests
 from cutheal.harness.http.pool import ConnectionPool, HttpReply, InvalidRequest, NotConnected
 from cutheal.harness.http.request_count import note_request, note_response
-from cutheal.masking import learn_from
+from cutheal.outcomes.errors import CuthealError
+from cutheal.output.masking import learn_from
 
 __tracebackhide__ = True  # pytest shows errors at the test's own line; --full-trace shows these frames
 

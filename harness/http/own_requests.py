@@ -11,7 +11,7 @@ from collections import deque
 from dataclasses import dataclass
 from types import FrameType
 
-from cutheal.clock import monotonic_ns
+from cutheal.execution.clock import monotonic_ns
 
 MAX_REQUESTS = 2_000
 """How many of the latest requests are kept for each node."""

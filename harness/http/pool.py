@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 
-from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.http.wire import is_idle
+from cutheal.outcomes.errors import CuthealError
 
 
 class InvalidRequest(HTTPException):

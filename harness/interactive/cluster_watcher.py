@@ -11,7 +11,7 @@ from typing import Self
 
 import msgspec
 
-from cutheal.clock import monotonic, monotonic_ns, wall_ns
+from cutheal.execution.clock import monotonic, monotonic_ns, wall_ns
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.waiting.waits import NodeDied

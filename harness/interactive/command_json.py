@@ -2,8 +2,7 @@
 
 import msgspec
 
-from cutheal.errors import CuthealError
-from cutheal.excerpt import excerpt
+from cutheal.files.text_files import UnreadableFile, check_json_limits
 from cutheal.harness.faults.catalog import AtLogLine
 from cutheal.harness.faults.commands import COMMAND_TYPES
 from cutheal.harness.faults.model import Fault, NetworkFault
@@ -12,7 +11,8 @@ from cutheal.harness.faults.scheduled import AnyScheduledFault
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.queries import ShowLeader, ShowLogs
 from cutheal.harness.interactive.saving import Save
-from cutheal.text_files import UnreadableFile, check_json_limits
+from cutheal.outcomes.errors import CuthealError
+from cutheal.output.excerpt import excerpt
 
 CONSOLE_COMMANDS: dict[str, type[ClusterCommand]] = {
     **COMMAND_TYPES,

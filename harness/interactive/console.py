@@ -37,12 +37,13 @@ from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedC
 from cutheal.harness.interactive.saving import BadFile, Save, SaveResult, save_as_test
 from cutheal.harness.machine.disks.disk_control import LostPower, describe_loss
 from cutheal.harness.machine.processes import Exit
+from cutheal.harness.machine.processes.process_fault import ProcessFault
 from cutheal.harness.programs.protocol import BadSpec, Unsupported
 
 USER_ERRORS = (ValueError, KeyError, Unsupported, BadSpec, RoleNotResolved)
 """Exceptions that reject a command before it changes anything, such as for an unknown node."""
 
-_Effect = Exit | LostPower | Mapping[str, LostPower] | None
+_Effect = Exit | LostPower | Mapping[str, LostPower] | ProcessFault | None
 _CommandResult = ActiveFault | NodeResponse | SaveResult | Node | _Effect
 
 
@@ -233,7 +234,7 @@ class Console:
                 return "; ".join(f"{name}: {describe_loss(loss)}" for name, loss in result.items())
             case Exit():
                 return f"{self._describe_state_after(command)}: it {result.cause}"
-            case None:
+            case ProcessFault() | None:
                 return self._describe_state_after(command)
 
     def _describe_state_after(self, command: ClusterCommand) -> str:

@@ -15,13 +15,12 @@ from typing import Any
 import msgspec
 import requests
 
-from cutheal.excerpt import excerpt
+from cutheal.files.text_files import check_json_limits
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.faults.operation import NodeCommand
 from cutheal.harness.machine.waits.waiting import WaitTimeout
-from cutheal.harness.programs.protocol import uses_netns
 from cutheal.harness.search.syntax_trees import parse_expression
-from cutheal.text_files import check_json_limits
+from cutheal.output.excerpt import excerpt
 
 HTTP_METHODS = ("GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS")
 ALL_NODES = "all"
@@ -84,7 +83,7 @@ class NodeResponse(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
 def send_request(cluster: Cluster, request: AskNode) -> NodeResponse:
     """Send a request to a node of the cluster, and return the result."""
-    expression = ast.Expression(request_expression(request, netns=uses_netns(cluster.program)))
+    expression = ast.Expression(request_expression(request, netns=cluster.links.uses_namespaces))
     code = compile(ast.fix_missing_locations(expression), "<ask>", "eval")
     namespace = {"cluster": cluster, "requests": requests, "subprocess": subprocess}
     return capture_response(lambda: eval(code, namespace))

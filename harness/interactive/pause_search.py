@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import count, pairwise
 from pathlib import Path
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.commands import Heal, Restart, Resume
 from cutheal.harness.faults.operation import ClusterCommand

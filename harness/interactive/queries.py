@@ -1,10 +1,10 @@
 """The commands that only look at the cluster. They are neither published as events nor saved in a test."""
 
-from cutheal.excerpt import printable
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.faults.operation import ClusterCommand, NodeCommand
 from cutheal.harness.interactive.live_events import JsonObject
 from cutheal.harness.interactive.session_roles import SessionRoles
+from cutheal.output.excerpt import printable
 
 LOG_LINES_DEFAULT = 20
 LOG_LINES_MAX = 1_000

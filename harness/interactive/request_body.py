@@ -4,7 +4,7 @@ import re
 from email.message import Message
 from io import BufferedIOBase
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 BODY_BYTES_MAX = 2**20
 LINE_BYTES_MAX = 4096

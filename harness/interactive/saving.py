@@ -15,7 +15,6 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import NamedTuple
 
-from cutheal.errors import CuthealError
 from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED
 from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive.expected_responses import (
@@ -30,6 +29,7 @@ from cutheal.harness.interactive.pause_search import PauseSearch
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
 from cutheal.harness.search.pytest_runner import PytestRunner
 from cutheal.harness.search.run_protocol import RunOutcome
+from cutheal.outcomes.errors import CuthealError
 
 VERIFICATION_RUNS = 2
 

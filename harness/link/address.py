@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from urllib.parse import SplitResult, parse_qs, quote, unquote, urlsplit
 
-from cutheal import masking
-from cutheal.errors import CuthealError
 from cutheal.harness.faults.cut import PORT_MAX
 from cutheal.harness.faults.node_links import address_text
 from cutheal.harness.network.forwarding.relay import SocketAddress
+from cutheal.outcomes.errors import CuthealError
+from cutheal.output import masking
 
 __tracebackhide__ = True  # pytest would print the arguments of these functions, and with them the password
 

@@ -5,8 +5,7 @@ from contextlib import ExitStack
 from functools import partial
 from itertools import count
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import pluralize
+from cutheal.execution.clock import monotonic
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import Stream
@@ -19,6 +18,7 @@ from cutheal.harness.network.forwarding.preview import is_tls, preview
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
 from cutheal.harness.network.traffic_wait import await_traffic
+from cutheal.output.excerpt import pluralize
 
 __tracebackhide__ = True  # an error is shown at the test's own line
 

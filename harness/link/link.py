@@ -5,9 +5,8 @@ from functools import partial
 from pathlib import PurePosixPath
 from typing import TypeVar, overload
 
-from cutheal.clock import monotonic
-from cutheal.coroutines import wait_in_thread
-from cutheal.excerpt import excerpt, wrap_long_lines
+from cutheal.execution.clock import monotonic
+from cutheal.execution.coroutines import wait_in_thread
 from cutheal.harness.cluster.waiting.polling import Expected, Observe, Polling
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.cut import Cut
@@ -20,6 +19,7 @@ from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.machine.waits.watchdog import wait_with_watchdog
 from cutheal.harness.network.forwarding.relay import SocketAddress
 from cutheal.harness.network.proxies.verification.matrix import Matrix
+from cutheal.output.excerpt import excerpt, wrap_long_lines
 
 __tracebackhide__ = True  # an error is shown at the test's own line; --full-trace shows these frames too
 

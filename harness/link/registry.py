@@ -30,7 +30,7 @@ from cutheal.harness.machine.sockets.allowed_users import take_refusals
 from cutheal.harness.machine.sockets.ports import PortTaken
 from cutheal.harness.network.forwarding.relay import SocketAddress
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
-from cutheal.verdicts import Observation
+from cutheal.outcomes.verdicts import Observation
 
 __tracebackhide__ = True  # pytest would print the arguments of these functions, and with them a password
 

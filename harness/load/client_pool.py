@@ -9,8 +9,8 @@ import threading
 from collections.abc import Iterable, Sequence
 from itertools import chain, takewhile
 
-from cutheal.clock import monotonic
-from cutheal.coroutines import resolve_awaitable
+from cutheal.execution.clock import monotonic
+from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.http.request_count import counting_requests
 from cutheal.harness.load.error_kinds import error_kind
 from cutheal.harness.load.load_client import LoadClient, LoadOperation

@@ -8,8 +8,8 @@ import platform
 from collections.abc import Mapping
 from pathlib import Path
 
-from cutheal.errors import CuthealError
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
+from cutheal.outcomes.errors import CuthealError
 
 Conditions = Mapping[str, str | int | float | None]
 """For example, `{"cores": 2, "links": "toxiproxy 2.12.0"}`."""

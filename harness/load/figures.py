@@ -11,8 +11,8 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cutheal.errors import CuthealError
-from cutheal.own_files import replaceable
+from cutheal.files.own_files import replaceable
+from cutheal.outcomes.errors import CuthealError
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

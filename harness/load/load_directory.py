@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from cutheal.atomic_write import write_atomically
+from cutheal.files.atomic_write import write_atomically
 from cutheal.harness.load.samples import SampleLine, is_closing_line, read_samples
 
 LOADS_DIRECTORY = "load"

@@ -17,8 +17,9 @@ from cutheal.harness.load.load_plan import LoadPlan
 from cutheal.harness.load.load_result import speed_of
 from cutheal.harness.load.samples import SampleWriter
 from cutheal.harness.machine.kernel.linux import is_running
-from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.protocol import Program, ProgramError
+from cutheal.harness.plan.cluster_plan import ClusterPlan
+from cutheal.harness.programs.node_plan import NodePlan
+from cutheal.outcomes.errors import CuthealError
 
 POLL_INTERVAL_S = 0.02
 
@@ -27,7 +28,7 @@ class SpreadTest(NamedTuple):
     """What a worker knows from collection about a test that has a spread load."""
 
     mark: LoadMark
-    make_program: Callable[[], Program]
+    resolve: Callable[[], ClusterPlan]
 
 
 class LoadHelper:
@@ -83,12 +84,12 @@ class LoadHelper:
         if test is None:
             return f"it has not collected {announcement['nodeid']}"
         try:
-            program = test.make_program()
-        except ProgramError as error:
+            cluster = test.resolve()
+        except CuthealError as error:
             return str(error)
-        if program.name != announcement["program"]:
+        if cluster.name != announcement["program"]:
             return (
-                f"the mark and --program name {program.name}, but the cluster runs {announcement['program']}"
+                f"the mark and --program name {cluster.name}, but the cluster runs {announcement['program']}"
             )
         return None
 
@@ -102,9 +103,9 @@ class LoadHelper:
         test = self._tests[announcement["nodeid"]]
         assert test.mark.operation is not None, "a spread load has its operation in the mark"
         plan = LoadPlan(**announcement["plan"])
-        program = test.make_program()
+        cluster = test.resolve()
         nodes = [NodePlan.from_json(text) for text in announcement["nodes"]]
-        clients = [LoadClient(number, nodes, program, plan.seed) for number in client_numbers]
+        clients = [LoadClient(number, nodes, cluster, plan.seed) for number in client_numbers]
         speed = speed_of(announcement["conditions"])
         writer = SampleWriter(directory.samples_path(self._worker), started["begin"], speed)
         pool = ClientPool(plan, clients, test.mark.operation, writer)

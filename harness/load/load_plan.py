@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from itertools import accumulate, count
 from random import Random
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 __tracebackhide__ = True  # an error is shown at the test's own line; --full-trace shows these frames too
 

@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from textwrap import shorten
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.load.latencies import PERCENTILES
 from cutheal.harness.load.load_result import LoadResult, successes_of
+from cutheal.output.excerpt import pluralize
 
 NOTABLE_STALL_MS = 20.0
 """A longer stall of the machine shows in the latencies of any load, so the table mentions it."""

@@ -7,10 +7,10 @@ from typing import Any, TypedDict
 
 import msgspec
 
-from cutheal.errors import CuthealError
+from cutheal.files.text_files import UnreadableFile, read_json_text
 from cutheal.harness.load.conditions import machine_conditions
 from cutheal.harness.load.load_result import LoadResult
-from cutheal.text_files import UnreadableFile, read_json_text
+from cutheal.outcomes.errors import CuthealError
 
 FORMAT = "cutheal load 1"
 DOCUMENT_MAX_MIB = 256

@@ -9,8 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from cutheal.clock import monotonic
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.load.client_pool import STUCK_AFTER_S, ClientPool
@@ -20,6 +19,7 @@ from cutheal.harness.load.load_plan import LoadPlan
 from cutheal.harness.load.load_result import FaultBand
 from cutheal.harness.load.samples import SampleWriter
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
+from cutheal.outcomes.errors import CuthealError
 
 __tracebackhide__ = True  # an error is shown at the test's own line; --full-trace shows these frames too
 
@@ -90,7 +90,9 @@ class RunningLoad:
         self._writer = SampleWriter(directory.samples_path(workers.own_name), self.begin, cluster.pace.speed)
         node_plans = [node.plan for node in nodes]
         own_numbers = clients_by_worker[workers.own_name]
-        clients = [LoadClient(number, node_plans, cluster.program, plan.seed) for number in own_numbers]
+        clients = [
+            LoadClient(number, node_plans, cluster.parts.deployment.plan, plan.seed) for number in own_numbers
+        ]
         self._pool = ClientPool(plan, clients, operation, self._writer)
         directory.start(self.begin, clients_by_worker)
         self._pool.start()

@@ -7,7 +7,7 @@ still has tests and the run is not over.
 from collections.abc import Collection
 from pathlib import Path
 
-from cutheal.atomic_write import write_atomically
+from cutheal.files.atomic_write import write_atomically
 from cutheal.harness.load.load_directory import LOADS_DIRECTORY
 from cutheal.harness.machine.kernel.linux import is_running
 from cutheal.harness.machine.processes import run_directories

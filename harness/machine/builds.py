@@ -4,8 +4,8 @@ import signal
 from collections.abc import Callable
 from pathlib import Path
 
-from cutheal.errors import CuthealError
-from cutheal.user_cache import user_cache
+from cutheal.files.user_cache import user_cache
+from cutheal.outcomes.errors import CuthealError
 
 ABORT_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """The signals that abort an installation. It cleans up before it exits."""

@@ -1,29 +1,25 @@
 """The interface between a cluster and its network.
 
 `LinkNetwork` connects nodes on localhost through proxies, and `NamespaceNetwork`
-connects nodes in network namespaces through a virtual switch.
+connects nodes in network namespaces through a virtual switch. `Network` has only what both can do. For the
+rest, call `require_proxies` or `require_switch` in `modes.py`.
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from cutheal.harness.faults.active import ActiveCut, Explain, no_explanation
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.node_links import Link
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.processes import Launch
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
 from cutheal.harness.network.forwarding.forwarded_primary import Primary
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
-from cutheal.harness.network.proxies.advertised.address_proxy_process import RootPids
-from cutheal.harness.network.proxies.toxiproxy_api import ToxiproxyApi
-from cutheal.harness.programs.plan import NodePlan, Ports
-from cutheal.verdicts import Observation
+from cutheal.harness.plan.node_spec import NodeSpec
+from cutheal.harness.programs.node_plan import NodePlan, Ports
+from cutheal.outcomes.verdicts import Observation
 
 if TYPE_CHECKING:
-    from toxiproxy import Toxiproxy
-
     from cutheal.harness.machine.clocks.dilation import ClusterTime
     from cutheal.harness.network.namespaces.hosts.hosts import Hosts
 
@@ -50,8 +46,6 @@ class Forwarder(Protocol):
 class Network(Protocol):
     """Connects the endpoints of one cluster. Tests reach it as `cluster.links`."""
 
-    on_restored: Callable[[], object]
-    """Called after the proxy backend or the switch was replaced, which closes all connections."""
     may_still_arrive: bool
     """Whether something that was sent during a cut may be delivered after the heal."""
     uses_namespaces: bool
@@ -68,14 +62,6 @@ class Network(Protocol):
     @property
     def names(self) -> list[str]:
         """The names of all endpoints that a fault can target."""
-
-    @property
-    def links(self) -> tuple[Link, ...]:
-        """All proxied links. There are none in namespace mode."""
-
-    @property
-    def server(self) -> ToxiproxyApi:
-        """The proxy backend. Raises Unsupported in namespace mode."""
 
     @property
     def pids(self) -> list[int]:
@@ -116,13 +102,7 @@ class Network(Protocol):
     def matrix(self) -> Any:
         """Return the connectivity matrix without verifying it. It prints as a table."""
 
-    def follow(self, roots: RootPids, check_cut: Callable[[str, Collection[str]], object]) -> None:
-        """Set the callbacks that return each endpoint's root processes, and that can veto a cut."""
-
-    def refresh_processes(self) -> None:
-        """Refresh the mapping from processes to endpoints, after a process was started."""
-
-    def open(self, names: Sequence[str]) -> dict[str, Ports]:
+    def open(self, nodes: Sequence[NodeSpec]) -> dict[str, Ports]:
         """Connect new nodes to all other endpoints, and return the addresses on which each must listen."""
 
     def plan_with(self, plan: NodePlan, members: Mapping[str, str]) -> NodePlan:
@@ -139,9 +119,6 @@ class Network(Protocol):
 
         When this returns, the forwarded ports match the result.
         """
-
-    def port_of(self, name: str, port: int) -> int:
-        """Return the port on localhost that is forwarded to a node's port, bypassing all cuts."""
 
     def require_hosts(self, call: str) -> "Hosts":
         """Return the network namespaces. Outside namespace mode, raise Unsupported and name the call."""
@@ -161,40 +138,8 @@ class Network(Protocol):
     def remove(self, endpoint: str) -> None:
         """Remove an endpoint and all of its links."""
 
-    def link_client(self, name: str, nodes: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
-        """Connect a client to the nodes (name to address), and return the address that it uses for each."""
-
-    def open_datagram_links(self, client: str, nodes: Sequence[str]) -> dict[str, str]:
-        """Return the address to which each node must send its datagrams for a client."""
-
-    def forward_datagrams(
-        self, client: str, listening: Mapping[str, str], can_answer: Callable[[], bool]
-    ) -> None:
-        """Forward each node's datagrams to the address on which the client listens for that node."""
-
-    def check(self, address: str, name: str) -> None:
-        """Connect every node to the service instance at this address, for health checks."""
-
-    def proxy_name(self, link: Link) -> str:
-        """Return the name of a link's proxy in the proxy backend."""
-
-    def toxiproxy(self) -> "Toxiproxy":
-        """Return a toxiproxy-python client for the proxy backend."""
-
-    def restore(self, api: ToxiproxyApi) -> None:
-        """Recreate all proxies and toxics on a new proxy backend."""
-
-    def revive(self) -> str | None:
-        """Replace helper processes that have died. Return a message that says so, or None if none had."""
-
     def messages(self, since_ns: int = 0) -> tuple[CapturedMessage, ...]:
         """Return the messages between nodes that were captured."""
-
-    def capture(self, path: Path) -> int:
-        """Write the most recent packets to a pcapng file, and return their number. Raises Unsupported."""
-
-    def remove_containers(self) -> None:
-        """Remove all containers at once. This is the first step of closing a cluster."""
 
     def close(self) -> None:
         """Release everything. All endpoints must have exited."""

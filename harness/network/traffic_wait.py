@@ -6,7 +6,7 @@ Only the body of a test waits, and only if the idle cut would otherwise fail it.
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 

@@ -2,6 +2,7 @@
 
 import json
 import re
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any
 
@@ -9,6 +10,7 @@ from cutheal.harness.machine.logs.logs import Mark
 from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.machine.processes import Process
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
+from cutheal.harness.machine.processes.process_fault import ProcessFault
 from cutheal.harness.nodecore_program.agent_plan import AgentPlan
 from cutheal.harness.nodecore_program.client import Instance, grouped_name, instance_from_json
 
@@ -134,15 +136,16 @@ class Agent:
         self.process.wait(EXIT_REAL_S)
         self.condition = ProcessState.KILLED
 
-    def pause(self) -> None:
-        """Pause the agent with SIGSTOP. It sends no heartbeats until `resume`.
+    def pause(self) -> AbstractContextManager[None]:
+        """Pause the agent with SIGSTOP. It sends no heartbeats until `resume`, or the end of a block.
 
         Example:
-            agent.pause()
-            cluster.run_for(20)
+            with agent.pause():
+                cluster.run_for(20)
         """
         self.process.pause()
         self.condition = ProcessState.PAUSED
+        return ProcessFault(ProcessState.PAUSED, lambda: self.condition, self.resume)
 
     def resume(self) -> None:
         """Resume a paused agent with SIGCONT.

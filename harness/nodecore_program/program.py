@@ -11,7 +11,7 @@ from cutheal.harness.http.client import ApiError, Unreachable
 from cutheal.harness.nodecore_program.client import IDENTITY_HEADER, NodeApi
 from cutheal.harness.nodecore_program.state_view import full_view, outline_view
 from cutheal.harness.nodecore_program.variants import CORRECTED, PROFILES, nodecore_variant
-from cutheal.harness.programs.plan import Address, NodePlan
+from cutheal.harness.programs.node_plan import Address, NodePlan
 from cutheal.harness.programs.protocol import (
     ALL_CAPABILITIES,
     PROBE_PATH,

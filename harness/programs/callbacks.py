@@ -4,8 +4,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from cutheal.coroutines import SyncWrapper
-from cutheal.errors import CuthealError
+from cutheal.execution.coroutines import SyncWrapper
+from cutheal.outcomes.errors import CuthealError
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -16,8 +16,8 @@ from typing import Any
 
 import msgspec
 
-from cutheal.errors import CuthealError
 from cutheal.harness.programs.protocol import ProgramError
+from cutheal.outcomes.errors import CuthealError
 
 _EXPECTED = 'expected a module-level name, such as "package.module:name" or "path/to/file.py:name"'
 

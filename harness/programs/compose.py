@@ -18,14 +18,14 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Any
 
-from cutheal.excerpt import excerpt
+from cutheal.files.text_files import MAX_SIZE_MIB, MIB, UnreadableFile, check_json_limits
 from cutheal.harness.machine.containers.engine import NoContainers, run_captured
 from cutheal.harness.machine.platforms import why_linux_is_needed
 from cutheal.harness.programs.compose_project import Project
 from cutheal.harness.programs.compose_service import containers_of
 from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.protocol import Program, ProgramError
-from cutheal.text_files import MAX_SIZE_MIB, MIB, UnreadableFile, check_json_limits
+from cutheal.output.excerpt import excerpt
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from cutheal.atomic_write import write_atomically
+from cutheal.files.atomic_write import write_atomically
 
 SHORT_IDLE_REAL_S = 3.0
 """Scripts that wait for another service typically retry every second or two."""

@@ -8,7 +8,7 @@ from threading import Lock
 
 import msgspec
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.containers.engine import Engine, EngineRefused
 from cutheal.harness.machine.disks.mount import detach
 from cutheal.harness.machine.kernel import linux

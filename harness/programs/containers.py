@@ -29,6 +29,7 @@ from cutheal.harness.machine.containers.engine import (
 from cutheal.harness.machine.containers.reaper import disk_mount_point
 from cutheal.harness.machine.disks.sync_interception import podman_profile, sync_warning
 from cutheal.harness.programs import forms, placeholders
+from cutheal.harness.programs.argv import check_argv
 from cutheal.harness.programs.container_launch import (
     DEFAULT_CHECK_TIMEOUT_REAL_S,
     ContainerLaunch,
@@ -44,7 +45,7 @@ from cutheal.harness.programs.container_status import (
     stages_that_end_wait,
 )
 from cutheal.harness.programs.container_volumes import Volume, with_owner_permissions_for_all
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import ProgramError, Start
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -158,7 +159,7 @@ class Container:
     def __post_init__(self) -> None:
         for arguments in (self.argv or (), self.volumes, self.options):
             if arguments:
-                forms.check_argv(arguments)
+                check_argv(arguments)
             for argument in arguments:
                 placeholders.check(argument)
         forms.check_env(self.env)

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, ClassVar, NamedTuple, Self
 
-from cutheal.clock import SPEED_MAX
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.execution.clock import SPEED_MAX
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import Program, ProgramError
 from cutheal.harness.programs.replicated_store import ReplicatedStore
 

@@ -17,23 +17,23 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeGuard
 
 from msgspec import structs
 
-from cutheal import masking
 from cutheal.dependencies import require
 from cutheal.harness.machine.processes.users import closed_parent
 from cutheal.harness.programs import placeholders
+from cutheal.harness.programs.argv import check_argv
 from cutheal.harness.programs.code import EXPECTED_FACTORY, Code, code_of, is_application
 from cutheal.harness.programs.files import as_file
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_hooks import RUNNER_MODULE
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import PROBE_PATH, File, ProgramError, Start
 from cutheal.harness.programs.waitress_members import require_waitress_members
+from cutheal.output import masking
 
 if TYPE_CHECKING:
     from cutheal.harness.programs.containers import Container
 
 UNBUFFERED_PYTHON = ("PYTHONUNBUFFERED", "1")
 """A node's log is read while it runs and after it was killed, so output must not wait in a buffer."""
-
-RUNNER_MODULE = "cutheal.harness.programs.python_node"
 
 
 class _PythonCode:
@@ -359,19 +359,6 @@ def _with_texts(files: Mapping[str, str | File], change: Callable[[str], str]) -
         text = change(as_file(contents).text)
         changed[name] = replace(contents, text=text) if isinstance(contents, File) else text
     return changed
-
-
-def check_argv(argv: Sequence[object]) -> None:
-    """Raise ProgramError unless the value is a nonempty list of strings. Its secrets are learned."""
-    if isinstance(argv, str):
-        raise ProgramError(f"argv: expected a list such as {argv.split()!r}, got the string {argv!r}")
-    if not argv:
-        raise ProgramError("argv: expected the command and its arguments, got an empty list")
-    for argument in argv:
-        if not isinstance(argument, str):
-            raise ProgramError(f"argv: expected strings, got {argument!r}")
-    masking.learn_from(repr(argv))
-    masking.learn_tokens(argv)
 
 
 def check_env(env: Mapping[str, object]) -> None:

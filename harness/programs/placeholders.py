@@ -10,7 +10,7 @@ from string import Formatter
 
 from msgspec import Struct
 
-from cutheal.harness.programs.plan import Address, NodePlan
+from cutheal.harness.programs.node_plan import Address, NodePlan
 from cutheal.harness.programs.protocol import ProgramError
 
 PLAN_ATTRIBUTES = (

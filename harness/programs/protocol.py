@@ -4,17 +4,14 @@ A program declares what it can do as a set of `Capability` values. cutheal never
 missing capability raises `Unsupported`.
 """
 
-from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from enum import StrEnum
-from functools import partial
-from typing import Any, Protocol, TypeGuard, TypeVar
+from typing import Any, Protocol, TypeGuard
 
-from cutheal.coroutines import resolve_awaitable
-from cutheal.errors import CuthealError
-from cutheal.harness.programs.plan import NodePlan
-
-T = TypeVar("T")
+from cutheal.execution.coroutines import resolve_awaitable
+from cutheal.harness.programs.node_plan import NodePlan
+from cutheal.outcomes.errors import CuthealError
 
 PROBE_PATH = "/cutheal/probe"
 """The path at which nodes record probes (`POST ?id=A`) and report when they arrived (`GET ?id=A,B`)."""
@@ -279,8 +276,7 @@ class Program(Protocol):
         def five_nodes_of(program: Program) -> dict[str, Any]:
             return {"program": program, "nodes": 5}
 
-    A program may also have these attributes: `netns` is true if its nodes run in network namespaces, and
-    `default_time_scale` replaces `--cutheal-time-scale` for its clusters.
+    The reference lists further attributes that a program may have, such as `netns`.
     """
 
     @property
@@ -356,7 +352,19 @@ def describe_non_program(value: object) -> str:
     return f"{EXPECTED_PROGRAM}, got {value!r}"
 
 
-def require(program: Program, capability: Capability, call: str) -> None:
+class Capable(Protocol):
+    """A program, or all programs of a cluster together."""
+
+    @property
+    def name(self) -> str:
+        """The name that messages use for it."""
+
+    @property
+    def capabilities(self) -> frozenset[Capability]:
+        """What it can do."""
+
+
+def require(program: Capable, capability: Capability, call: str) -> None:
     """Raise Unsupported if a program lacks a capability. `call` is the user's call, for the message."""
     __tracebackhide__ = True
     if capability not in program.capabilities:
@@ -366,163 +374,6 @@ def require(program: Program, capability: Capability, call: str) -> None:
 def describe_missing(capability: Capability) -> str:
     """Return what it means that a program lacks a capability, worded to follow the program's name."""
     return _IF_MISSING[capability]
-
-
-# The functions below read attributes that are optional, so that adding one breaks no existing program.
-
-
-def _optional(program: object, name: str, default: T) -> T:
-    """Look up an attribute on a program, and then on the `runs` of an external program."""
-    runs = getattr(program, "runs", None)
-    value: T = getattr(program, name, getattr(runs, name, default))
-    return value
-
-
-def advertises_proxy(program: object) -> bool:
-    """Return whether its nodes advertise the address of a proxy instead of the one on which they listen."""
-    return _optional(program, "has_front_door", default=False)
-
-
-def uses_netns(program: object) -> bool:
-    """Return whether each of its nodes runs in its own network namespace."""
-    return bool(_optional(program, "netns", default=False))
-
-
-def default_time_scale(program: object) -> float | None:
-    """Return the time scale for its clusters that set none. None means the session's."""
-    return _optional(program, "default_time_scale", None)
-
-
-def prepare(program: object, tell: Callable[[str], None]) -> None:
-    """Obtain what a program needs on this machine, such as an image, and report the progress to `tell`."""
-    __tracebackhide__ = True
-    _optional(program, "prepare", lambda _tell: None)(tell)
-
-
-def version_of(program: object) -> str | None:
-    """Return the product and the exact version that reports name, if the program states them."""
-    version = getattr(program, "version", None)  # A user's program may use this name for something else.
-    return version if isinstance(version, str) else None
-
-
-def main_signal_of(program: object) -> int | None:
-    """Return the signal that stops a ready-made server, if its service sends it only to the main process."""
-    return getattr(program, "main_signal", None)
-
-
-def names_of_container(program: object) -> Sequence[str]:
-    """Return the host name ("" for the node's name) and aliases of its containers; empty if it has none."""
-    return _optional(program, "names_of_container", ())
-
-
-def shortest_timeout_s(program: object) -> float:
-    """Return the shortest time after which its nodes mark a silent peer as down."""
-    return _optional(program, "timeout_s", 1.0)
-
-
-def host_of(program: object) -> str:
-    """Return the node whose network namespace its nodes join, or "" if each has its own."""
-    return _optional(program, "on_host_of", "")
-
-
-def ways_out(program: object) -> Mapping[str, str]:
-    """Return the real address of each outside server, by the address that its nodes use for it."""
-    return _optional(program, "ways_out", {})
-
-
-def calls_all_it_sees(program: object) -> bool:
-    """Return whether its nodes consider a peer healthy only after a successful call over the link to it."""
-    return _optional(program, "calls_all_it_sees", default=False)
-
-
-def uses_only_links(program: object) -> bool:
-    """Return whether its nodes never connect around their links, so that nothing has to watch for that."""
-    return _optional(program, "uses_only_links", default=False)
-
-
-def logs_timestamps(program: object) -> bool:
-    """Return whether each line of its logs begins with `monotonic=`, the time at which it was written."""
-    return _optional(program, "logs_timestamps", default=False)
-
-
-def follows_time_scale(program: object) -> bool:
-    """Return whether its nodes scale their own timers by `NodePlan.time_scale`."""
-    return _optional(program, "follows_time_scale", default=False)
-
-
-def resets_quickly(program: object) -> bool:
-    """Return whether a reset is so quick that even a search should get a cluster that is like new."""
-    return _optional(program, "resets_quickly", default=False)
-
-
-def metrics_of(program: Program, node: Observed) -> str:
-    """Return a node's metrics as text for a failure's bundle, or "" if its program has none."""
-    read: Callable[[Observed], str] = _optional(program, "metrics", lambda _node: "")
-    return read(node)
-
-
-def ports_of(program: object) -> Mapping[str, int]:
-    """Return its named and fixed ports, by name. The number 0 means that each node gets a different one."""
-    return _optional(program, "ports", {})
-
-
-def unix_socket_of(program: object) -> str | None:
-    """Return the name of the Unix socket on which its nodes listen instead of their main port, if they do."""
-    return _optional(program, "unix_socket", None)
-
-
-def sometimes_closed(program: object) -> Collection[str]:
-    """Return the names of the ports on which its nodes do not always listen."""
-    return _optional(program, "sometimes_closed", ())
-
-
-def starts_after(program: object) -> Collection[str]:
-    """Return the nodes that have to be ready before its nodes are first started."""
-    names: Collection[str] = getattr(program, "after", ())  # A container's own `after` is for its supervisor.
-    return names
-
-
-def forming_step(program: object) -> Callable[..., object] | None:
-    """Return the function that joins its nodes into one system once they are ready, if it has one."""
-    return _optional(program, "form", None)
-
-
-def has_port(program: object) -> bool:
-    """Return whether its nodes are meant to listen on their main port. A worker is not."""
-    return _optional(program, "has_port", default=True)
-
-
-def watches_server(program: object) -> bool:
-    """Return whether a node counts as dead once its server is, although other processes of it may live on."""
-    return _optional(program, "watches_server", default=False)
-
-
-def restarts_itself(program: object) -> bool:
-    """Return whether its nodes are containers that the engine restarts when they exit."""
-    container = getattr(program, "runs", program)  # The `restart` of an external program is not the engine's.
-    return bool(names_of_container(program) and getattr(container, "restart", ""))
-
-
-def probing_of(program: Program) -> Probing:
-    """Return how its nodes are probed. A path is preferred, because it shows which probes have arrived."""
-    path: Probing = _optional(program, "probe_path", None)
-    function: Probing = _optional(program, "probe", None)
-    return path or function
-
-
-def outline_of(program: Program, node: Observed) -> View:
-    """Return a node's view without its data if the program supports that, and otherwise the full view."""
-    __tracebackhide__ = True
-    read: Callable[[Observed], View] = getattr(program, "outline", program.view)
-    return read(node)
-
-
-def view_or_reason(program: Program, node: Observed, *, with_data: bool = True) -> View | str:
-    """Return a node's view, or a one-line reason why the node did not provide it."""
-    __tracebackhide__ = True
-    return read_or_reason(
-        program, partial(program.view, node) if with_data else partial(outline_of, program, node)
-    )
 
 
 def read_or_reason(program: Program, read: Callable[[], View]) -> View | str:

@@ -12,10 +12,10 @@ from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Any
 
-from cutheal.coroutines import resolve_awaitable
+from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.programs.code import EXPECTED_FACTORY, Code, CodeNotFound, is_application, load_function
 from cutheal.harness.programs.node_hooks._cutheal_journal import install as install_hooks
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.wsgi_server import serve
 
 PACKAGE = Path(__file__).parents[2]

@@ -6,14 +6,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar, Protocol
 
-from cutheal.coroutines import SyncWrapper
-from cutheal.excerpt import excerpt
+from cutheal.execution.coroutines import SyncWrapper
 from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.machine.sockets.ports import CONNECT_REAL_S, accepts
 from cutheal.harness.programs import container_status, protocol
 from cutheal.harness.programs.container_status import ContainerReport, ContainerStage
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import Observed, ProgramError, View
+from cutheal.output.excerpt import excerpt
 
 if TYPE_CHECKING:
     from cutheal.harness.programs.containers import Container

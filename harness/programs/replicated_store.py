@@ -4,9 +4,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from cutheal.excerpt import join_words
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import ProgramError
+from cutheal.output.excerpt import join_words
 
 FUNCTIONS = ("write", "delete", "read")
 LOSS_EVENTS = ("failover", "restart", "wipe", "power_loss", "partition", "backlog")

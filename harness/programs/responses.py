@@ -10,9 +10,9 @@ from http.client import HTTP_PORT, HTTPS_PORT
 from typing import Any
 from urllib.parse import urlsplit
 
-from cutheal.coroutines import resolve_awaitable
+from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.http.client import ApiError, HttpClient, redirect_error
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import Observed
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too

@@ -55,9 +55,3 @@ class Variant:
 
 PLAIN = Variant()
 """The variant of a program that runs in only one way."""
-
-
-def variant_of(program: object) -> Variant:
-    """Return the variant that a program has unless its cluster chooses another."""
-    variant = getattr(program, "variant", None)  # A user's program may use this name for something else.
-    return variant if isinstance(variant, Variant) else PLAIN

@@ -7,8 +7,8 @@ from typing import Any
 
 import msgspec
 
-from cutheal.clock import Pace
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import Pace
+from cutheal.files.text_files import UnreadableFile
 from cutheal.harness.checkers import Operation
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.history.reader import read_history
@@ -19,7 +19,7 @@ from cutheal.harness.report.fault_timeline import with_downtimes
 from cutheal.harness.report.log_times import LogTimes
 from cutheal.harness.report.node_logs import LogTail, SeenMessage
 from cutheal.harness.report.run_record import RUN_FILE, LinkMessage, NodeRecord, RunRecord, Span, read_record
-from cutheal.text_files import UnreadableFile
+from cutheal.outcomes.errors import CuthealError
 
 LOADS_FILE = "loads.json"
 _NS_PER_S = 1_000_000_000

@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from cutheal.bundle_files import PRIVATE
-from cutheal.clock import Pace
+from cutheal.execution.clock import Pace
+from cutheal.files.bundle_files import PRIVATE
 from cutheal.harness.checkers import Operation
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.eventual.key_timeline import Step
@@ -36,7 +36,7 @@ from cutheal.harness.report.node_logs import LoggedLine, SeenMessage
 from cutheal.harness.report.operation_phrases import describe_transaction
 from cutheal.harness.report.run_record import NodeRecord, RequestRecord, Span, masked_record
 from cutheal.harness.report.secret_places import learn_from_places
-from cutheal.masking import learn_from, masked_data
+from cutheal.output.masking import learn_from, masked_data
 
 MAX_OPERATIONS = 100_000
 MAX_MESSAGES = 30_000

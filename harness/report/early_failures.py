@@ -6,7 +6,7 @@ The patterns match the wording of those releases, so never adapt them to today's
 import re
 from collections.abc import Sequence
 
-from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait
+from cutheal.outcomes.failure_facts import FailureFacts, NodeExit, TimedOutWait
 
 _WAIT = re.compile(r"waited (?P<seconds>[\d.]+) s for (?P<condition>.*?); last seen: ?(?P<seen>.*)")
 _DATA_DIFFERENCE = re.compile(r"\S+: \S+ has ")

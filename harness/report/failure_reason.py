@@ -9,7 +9,7 @@ import ast
 import re
 from textwrap import dedent
 
-from cutheal.failure_facts import FailureFacts, TimedOutWait
+from cutheal.outcomes.failure_facts import FailureFacts, TimedOutWait
 
 MAX_LENGTH = 160
 """The longest reason, in characters."""

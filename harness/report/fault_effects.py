@@ -7,11 +7,11 @@ that. Like a headline, they state only what was recorded.
 from collections.abc import Callable, Iterator, Sequence
 from math import inf
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.checkers.operation import Operation, Outcome
 from cutheal.harness.report.headline import Event, Timeline
 from cutheal.harness.report.leaders import Leadership
 from cutheal.harness.report.run_record import FailoverRecord, RunRecord, Span
+from cutheal.output.excerpt import pluralize
 
 MAX_EFFECTS = 200
 

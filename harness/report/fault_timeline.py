@@ -8,12 +8,12 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from cutheal.excerpt import join_words
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.description_parser import INHERITED_SUFFIX
 from cutheal.harness.faults.facts import NO_NEW_VERSION, FaultFacts, FaultKind, process_facts
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.run_record import RunRecord, Span
+from cutheal.output.excerpt import join_words
 
 MAX_DESCRIBED = 3
 """How many faults a sentence describes. The rest are counted."""

@@ -5,8 +5,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import pluralize
+from cutheal.execution.clock import monotonic
 from cutheal.harness import checkers
 from cutheal.harness.checkers import (
     Anomaly,
@@ -26,6 +25,7 @@ from cutheal.harness.checkers.linearizable import Counterexample, explain_counte
 from cutheal.harness.checkers.linearization_search import OrderStep
 from cutheal.harness.checkers.transactions import CYCLE_NAMES
 from cutheal.harness.checkers.verdict import explain_finding, summarize_finding
+from cutheal.output.excerpt import pluralize
 
 BUDGET_REAL_S = 3.0
 """The default time limit per history. It is short because the user is waiting for the test to end."""

@@ -8,8 +8,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from cutheal.excerpt import pluralize
-from cutheal.failure_facts import FailureFacts
 from cutheal.harness.checkers.operation import Operation
 from cutheal.harness.faults.facts import FaultKind, process_facts
 from cutheal.harness.machine.processes.process import ProcessState
@@ -20,7 +18,9 @@ from cutheal.harness.report.findings import ReportFinding
 from cutheal.harness.report.leaders import Leadership
 from cutheal.harness.report.operation_phrases import describe_effect, describe_request, describe_response
 from cutheal.harness.report.run_record import CrashPointRecord, NodeRecord, RunRecord, Span
-from cutheal.verdicts import INCONCLUSIVE
+from cutheal.outcomes.failure_facts import FailureFacts
+from cutheal.outcomes.verdicts import INCONCLUSIVE
+from cutheal.output.excerpt import pluralize
 
 RECENT_NS = 60_000_000_000
 """The headline does not mention a fault that ended longer than this before the failure."""

@@ -10,7 +10,7 @@ from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from functools import lru_cache
 from typing import NamedTuple
 
-from cutheal.clock import REAL_PACE, Pace
+from cutheal.execution.clock import REAL_PACE, Pace
 
 _NS_PER_S = 1_000_000_000
 TOLERANCE_NS = 5 * _NS_PER_S

@@ -16,9 +16,9 @@ from pathlib import Path
 
 import msgspec
 
+from cutheal.files.text_files import read_text, too_deep
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.report.log_times import LogTimes
-from cutheal.text_files import read_text, too_deep
 
 TAIL_BYTES = 16_000_000
 """How much of the end of a log is read."""

@@ -13,14 +13,14 @@ from typing import NamedTuple
 
 from markupsafe import Markup
 
-from cutheal import bundle_files
-from cutheal.excerpt import printable
+from cutheal.files import bundle_files
+from cutheal.files.own_files import is_foreign, replaceable
 from cutheal.harness.faults.cut import kinds_between_nodes
 from cutheal.harness.report.document import Document
 from cutheal.harness.report.svg_layout import SvgLayout
 from cutheal.harness.report.templates import ASSETS, environment
-from cutheal.own_files import is_foreign, replaceable
-from cutheal.workflow_commands import MAX_SUMMARY_BYTES
+from cutheal.output.excerpt import printable
+from cutheal.output.workflow_commands import MAX_SUMMARY_BYTES
 
 PAGE_FILE = "report.html"
 PICTURE_FILE = "report.svg"

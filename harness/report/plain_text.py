@@ -1,10 +1,10 @@
 """Renders a failure as plain text: a list of faults for the terminal, and a bar chart for GitHub."""
 
-from cutheal.excerpt import pluralize, printable
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.document import Document
 from cutheal.harness.report.fault_timeline import active_at, describe_faults, with_downtimes
 from cutheal.harness.report.run_record import RunRecord, Span
+from cutheal.output.excerpt import pluralize, printable
 
 MAX_LISTED_FAULTS = 6
 CHART_COLUMNS = 56

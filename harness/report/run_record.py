@@ -14,16 +14,19 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from cutheal.bundle_files import writing
-from cutheal.clock import Pace, monotonic_ns, wall_ns
-from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
+from cutheal.execution.clock import Pace, monotonic_ns, wall_ns
+from cutheal.files.bundle_files import writing
+from cutheal.files.text_files import read_json_text
 from cutheal.harness.checkers import Inconclusive
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.crash_points.point import describe_for
+from cutheal.harness.cluster.crash_points.run_log import CrashPointRuns
+from cutheal.harness.cluster.drills.drill_log import Drills
 from cutheal.harness.cluster.drills.results import DrillRecord
 from cutheal.harness.cluster.leaders.leader_finder import Sighting
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.snapshot import versions_run
+from cutheal.harness.cluster.systems.failover_audit import Failovers
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.description_parser import INHERITED_SUFFIX, fault_facts, fault_name
@@ -38,8 +41,8 @@ from cutheal.harness.network.forwarding.preview import preview
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.report.early_failures import parse_failure
 from cutheal.harness.report.failure_reason import exception_message
-from cutheal.masking import masked_data
-from cutheal.text_files import read_json_text
+from cutheal.outcomes.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
+from cutheal.output.masking import masked_data
 
 RUN_FILE = "run.json"
 MAX_FILE_MIB = 256
@@ -271,7 +274,9 @@ def record_of(  # noqa: PLR0913 - keyword-only fields of the record
         faults=tuple(
             span for prefix, cluster in clusters for span in _cluster_faults(prefix, cluster, began_s)
         ),
-        drills=tuple(drill for _, cluster in clusters for drill in cluster.parts.drills_since(began_s)),
+        drills=tuple(
+            drill for _, cluster in clusters for drill in cluster.parts.features[Drills].since(began_s)
+        ),
         crash_point=next(_crash_points(clusters, began_s), None),
         failovers=tuple(
             failover for prefix, cluster in clusters for failover in _failovers(prefix, cluster, began_s)
@@ -390,14 +395,14 @@ def _cluster_faults(prefix: str, cluster: Cluster, began_s: float) -> list[Span]
 
 def _crash_points(clusters: Sequence[tuple[str, Cluster]], began_s: float) -> Iterator[CrashPointRecord]:
     for _, cluster in clusters:
-        if (run := cluster.parts.crash_point_since(began_s)) and (point := run.current):
+        if (run := cluster.parts.features[CrashPointRuns].restored_since(began_s)) and (point := run.current):
             for_nodes = {name: describe_for(point, name) for name in point.positions}
             unstarted = tuple(name for name in point.positions if not run.has_started(name))
             yield CrashPointRecord(str(point), for_nodes, unstarted, point.mapped_file)
 
 
 def _failovers(prefix: str, cluster: Cluster, began_s: float) -> Iterator[FailoverRecord]:
-    for past in cluster.parts.failovers:
+    for past in cluster.parts.features[Failovers].past:
         if past.began >= began_s:
             doubt = past.doubt if past.is_counted else "it is not known whether a client met the failover"
             yield FailoverRecord(

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from cutheal import masking
 from cutheal.harness.report.run_record import SecretPlace
+from cutheal.output import masking
 
 SECRET_BYTES_MAX = 10_000
 PLACES_MAX = 1000

@@ -7,7 +7,7 @@ from typing import Any
 
 from jinja2 import Environment, FileSystemLoader, Template
 
-from cutheal.excerpt import printable
+from cutheal.output.excerpt import printable
 
 ASSETS = Path(__file__).parent / "page"
 

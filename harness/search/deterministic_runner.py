@@ -17,8 +17,9 @@ from zlib import crc32
 
 from msgspec import DecodeError, Struct, convert, field, json, to_builtins
 
-from cutheal import bundle_files
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
+from cutheal.files import bundle_files
+from cutheal.files.text_files import UnreadableFile, read_json_text
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.machine.deterministic.kernel import (
     INSIDE,
@@ -33,7 +34,6 @@ from cutheal.harness.search.pytest_runner import CannotRun, PytestRunner
 from cutheal.harness.search.replay_case import ReplayCase
 from cutheal.harness.search.replay_secrets import ReplaySecrets
 from cutheal.harness.search.run_protocol import DEFAULT_BUNDLES_DIR, RunReport
-from cutheal.text_files import UnreadableFile, read_json_text
 
 TASK_FILE = "task.json"
 REPORT_FILE = "run.json"

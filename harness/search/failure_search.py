@@ -16,7 +16,7 @@ from typing import Protocol
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS, RunRequest
 from cutheal.harness.search.exhaustive import exhaustive_requests
 from cutheal.harness.search.failure_rate import FailureRate

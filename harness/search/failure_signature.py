@@ -14,7 +14,7 @@ from typing import Self
 
 import cutheal
 from cutheal.harness.search.syntax_trees import statement_at
-from cutheal.masking import MASK, PSEUDONYM, masked
+from cutheal.output.masking import MASK, PSEUDONYM, masked
 
 _INSTALLED_PACKAGE = re.compile(r"[/\\](site-packages|lib/python[^/\\]*)[/\\]")
 _CUTHEAL_DIR = Path(cutheal.__file__).parent

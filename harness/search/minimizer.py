@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cutheal.errors import CuthealError
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.cluster.reuse.age import ClusterAge
 from cutheal.harness.faults.schedule import Schedule
@@ -40,6 +39,7 @@ from cutheal.harness.search.shrink_oracle import (
 )
 from cutheal.harness.search.source_shrinker import remove_faults, smaller_sources
 from cutheal.harness.search.syntax_trees import CannotRewrite, find_function, stripped_copy, to_source
+from cutheal.outcomes.errors import CuthealError
 
 SCHEDULE_VARIABLE = "SCHEDULE"
 """The constant that holds the schedule in a generated test that needs exact timing."""

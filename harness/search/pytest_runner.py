@@ -17,8 +17,7 @@ from multiprocessing.connection import Client, Connection, Listener, wait
 from pathlib import Path
 from typing import IO, Self
 
-from cutheal.clock import monotonic
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.cpus.stall_canary import Canary
@@ -26,7 +25,8 @@ from cutheal.harness.machine.sockets.socket_paths import short_socket_path
 from cutheal.harness.search import run_protocol
 from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.run_throttle import RunThrottle
-from cutheal.masking import learn_environment
+from cutheal.outcomes.errors import CuthealError
+from cutheal.output.masking import learn_environment
 
 SHUTDOWN_GRACE_REAL_S = 3.0
 """How long pytest gets to exit before it receives SIGTERM, and again before it receives SIGKILL."""

@@ -13,16 +13,16 @@ from typing import Any, Self
 
 import msgspec
 
-from cutheal import bundle_files
-from cutheal.errors import CuthealError
+from cutheal.files import bundle_files
+from cutheal.files.text_files import UnreadableFile, read_json_text
 from cutheal.harness.cluster.reuse.age import ClusterAge, EarlierRun, age_or_none
 from cutheal.harness.faults import schedule
 from cutheal.harness.faults.roles import FaultStart
 from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.search.failure_signature import FailureSignature
 from cutheal.harness.search.replay_secrets import SECRETS_FILE, ReplaySecrets
-from cutheal.masking import MASK, masked_data
-from cutheal.text_files import UnreadableFile, read_json_text
+from cutheal.outcomes.errors import CuthealError
+from cutheal.output.masking import MASK, masked_data
 
 SCHEDULE_FILE = "schedule.json"
 

@@ -10,8 +10,9 @@ from typing import TypeVar
 
 import msgspec
 
-from cutheal import bundle_files, masking
-from cutheal.text_files import UnreadableFile, read_json_text
+from cutheal.files import bundle_files
+from cutheal.files.text_files import UnreadableFile, read_json_text
+from cutheal.output import masking
 
 SECRETS_FILE = f"{bundle_files.PRIVATE}/replay-secrets.json"
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 
 import psutil
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.search.run_protocol import RunReport
 

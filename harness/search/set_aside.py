@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cutheal.excerpt import pluralize
+from cutheal.output.excerpt import pluralize
 
 BUNDLES_PER_CAUSE = 20
 """Later bundles with the same cause are deleted, so that a long search does not fill the disk."""

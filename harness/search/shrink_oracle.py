@@ -11,7 +11,7 @@ from itertools import islice, repeat
 from math import ceil, inf
 from typing import Generic, TypeVar
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.failure_signature import FailureSignature

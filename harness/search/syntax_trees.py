@@ -5,7 +5,7 @@ import copy
 import io
 import tokenize
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 
 class CannotRewrite(CuthealError):

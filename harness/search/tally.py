@@ -3,8 +3,7 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import pluralize
+from cutheal.execution.clock import monotonic
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import LEADER, roles_of
 from cutheal.harness.faults.schedule import Schedule
@@ -12,6 +11,7 @@ from cutheal.harness.faults.scheduled import ScheduledFault, never_started
 from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.set_aside import SetAside
 from cutheal.harness.search.shortcut_failures import ShortcutFailures
+from cutheal.output.excerpt import pluralize
 
 
 @dataclass(slots=True)

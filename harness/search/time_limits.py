@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 
 DEFAULT_BUDGET_REAL_S = 300.0
 

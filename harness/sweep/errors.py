@@ -1,6 +1,6 @@
 """The errors that end a sweep."""
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 
 class SweepInconclusive(CuthealError):

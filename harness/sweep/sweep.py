@@ -10,7 +10,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.processes.run_directories import temporary_directory
 from cutheal.harness.sweep.errors import SweepInconclusive
 from cutheal.harness.sweep.experiments.fault_phase import FaultPhase

@@ -12,14 +12,14 @@ from functools import partial
 from itertools import count
 from typing import Protocol, Self
 
-from cutheal.clock import monotonic
-from cutheal.coroutines import resolve_awaitable
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import monotonic
+from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.checkers.history import Call, HistoryWriter, Json, Kind
 from cutheal.harness.checkers.operation import FINAL_READ_PREFIX
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.workload.call_generator import CallGenerator
 from cutheal.harness.workload.plan import WorkloadPlan
+from cutheal.outcomes.errors import CuthealError
 
 ERROR_BACKOFF_REAL_S = (0.01, 0.01, 0.02, 0.04, 0.08, 0.16)
 """The pauses after consecutive errors. A dead node refuses connections at once, so without a backoff the

@@ -1,6 +1,6 @@
 """Errors that keep a Raft member from using its data directory. Retrying does not help with them."""
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 
 class UnreadableData(CuthealError):

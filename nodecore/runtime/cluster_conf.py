@@ -13,9 +13,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
 
-from cutheal.errors import CuthealError
 from cutheal.nodecore.config import parse_address
 from cutheal.nodecore.core.model import records
+from cutheal.outcomes.errors import CuthealError
 
 DEFAULT_PORT = 8848
 

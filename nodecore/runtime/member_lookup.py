@@ -11,12 +11,12 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from cutheal.files.text_files import UnreadableFile, read_text, text_of
 from cutheal.nodecore.config import NodeConfig
 from cutheal.nodecore.core.model.messages import CallFailure
 from cutheal.nodecore.runtime.cluster_conf import LookupFailed, MemberList, parse_members
 from cutheal.nodecore.runtime.peer_connection import PeerConnection
 from cutheal.nodecore.runtime.wire.http_messages import HttpRequest
-from cutheal.text_files import UnreadableFile, read_text, text_of
 
 MEMBERS_MAX_MIB = 4
 """The size limit of a member list, from a file or from an address server."""

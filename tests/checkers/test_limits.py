@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from cutheal.files.text_files import MAX_DIGITS, MIB
 from cutheal.harness import cli
 from cutheal.harness.checkers.history.limits import MAX_DEPTH, MAX_SIZE_MIB
 from cutheal.harness.checkers.operation import MAX_VALUE_DEPTH
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.report import node_logs, run_record
-from cutheal.text_files import MAX_DIGITS, MIB
 from tests.report.bundles import write_bundle
 
 JSON_EVENT = '{"process": 1, "type": "TYPE", "f": "write", "value": VALUE}'

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cutheal.coroutines import (
+from cutheal.execution.coroutines import (
     CoroutineTimeout,
     SyncWrapper,
     WrongLoop,

@@ -12,7 +12,7 @@ from cutheal.harness.faults.schedule import Join, Schedule
 from cutheal.harness.machine.cpus.slots import ExtraSlots, NoFreeSlots, Slots
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.nodecore_program.program import Nodecore
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import ALL_CAPABILITIES, Capability, Start, Unsupported
 from tests.messages import in_order
 

@@ -11,11 +11,11 @@ import psutil
 import pytest
 
 from cutheal import Command, ExternalProgram
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.link.registry import ServerLinks
 from cutheal.harness.machine.sockets.sock_diag import Owner
 from cutheal.harness.machine.sockets.sockets import SocketTable
 from cutheal.harness.machine.waits.waiting import wait_for
+from cutheal.harness.resolver.clusters import resolve
 from tests.doubles.other_user import STRANGER, needs_root, response_to
 
 pytestmark = pytest.mark.needs_linux
@@ -51,7 +51,7 @@ def listeners_of_helpers(session, cluster):
 @pytest.mark.parametrize("netns", [False, True], ids=["proxy mode", "namespace mode"])
 def test_every_listener_of_a_cluster_refuses_another_user_and_reports_that_once(session, netns):
     program = web_server(("ADVERTISED", "{advertise}"), netns=netns)
-    with closing(session.cluster(ClusterSpec(nodes=2, program=program), owner="test")) as cluster:
+    with closing(session.cluster(resolve(nodes=2, program=program), owner="test")) as cluster:
         node = cluster["s1"]
         entrances = [node.address, *([("127.0.0.1", node.port_of(node.port))] if netns else [])]
         addresses = listeners_of_helpers(session, cluster)

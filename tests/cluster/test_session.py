@@ -9,18 +9,18 @@ import psutil
 import pytest
 
 from cutheal import ExternalProgram, Nodecore
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.faults import PROXY_BACKEND_REPLACED
 from cutheal.harness.cluster.session import Session, SessionOptions
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.processes import LauncherDied
 from cutheal.harness.network.proxies.verification.matrix import Evidence, RoundTrip, StepOutcome
 from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
-from cutheal.harness.programs import Function
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.forms import Function
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.variant import SLOTS_PER_NODE
+from cutheal.harness.resolver.clusters import resolve
 from tests.integration.registrations import lasting
 
 pytestmark = pytest.mark.usefixtures("warm_launchers")
@@ -37,8 +37,8 @@ CYCLES_MAX = 200
 
 
 def test_concurrent_clusters_are_independent(session: Session) -> None:
-    first = session.cluster(ClusterSpec(), owner="first")
-    second = session.cluster(ClusterSpec(), owner="second")
+    first = session.cluster(resolve(), owner="first")
+    second = session.cluster(resolve(), owner="second")
     first.nodes[0].api.register("orders", lasting(1))
     with first.isolate(first.nodes[2]):
         assert second.links.describe_cut_links() == ()
@@ -52,7 +52,7 @@ def test_concurrent_clusters_are_independent(session: Session) -> None:
 @pytest.mark.requirement("R17")
 def test_links_are_not_probed_at_start_if_the_nodes_have_reached_each_other(session: Session) -> None:
     """A cut is still verified by probes, on both a used connection and a new one."""
-    cluster = session.cluster(ClusterSpec(), owner="test")
+    cluster = session.cluster(resolve(), owner="test")
     s1, s2, s3 = cluster.nodes
     assert [PROBED in node.api.metrics() for node in cluster.nodes] == [False, False, False]
     with cluster.isolate(s3):
@@ -63,7 +63,7 @@ def test_links_are_not_probed_at_start_if_the_nodes_have_reached_each_other(sess
 
 
 def test_links_are_probed_at_start_if_the_nodes_do_not_vouch_for_them(session: Session) -> None:
-    cluster = session.cluster(ClusterSpec(program=Nodecore(calls_all_it_sees=False)), owner="test")
+    cluster = session.cluster(resolve(program=Nodecore(calls_all_it_sees=False)), owner="test")
     assert [PROBED in node.api.metrics() for node in cluster.nodes] == [True, True, True]
 
 
@@ -72,13 +72,13 @@ def test_a_cluster_holds_slots_for_all_of_its_nodes_until_it_is_closed(session: 
         with session._slots.take(session.slots_capacity, owner="counter") as taken:
             return taken
 
-    with closing(session.cluster(ClusterSpec(nodes=3), owner="test")):
+    with closing(session.cluster(resolve(nodes=3), owner="test")):
         assert free_slots() == session.slots_capacity - 3 * SLOTS_PER_NODE
     assert free_slots() == session.slots_capacity
 
 
 def test_proxy_created_by_the_test_is_kept_and_is_not_a_leak(session: Session) -> None:
-    cluster = session.cluster(ClusterSpec(nodes=1), owner="test")
+    cluster = session.cluster(resolve(nodes=1), owner="test")
     cluster.toxiproxy.create(name="mine", listen="127.0.0.1:0", upstream=cluster.nodes[0].address)
     cluster.close()
     assert session.leaks() == []
@@ -89,7 +89,7 @@ def test_nothing_is_left_after_close(tmp_path: Path) -> None:
     session = Session(
         SessionOptions(directory=tmp_path / "run" / "worker", run_directory=tmp_path / "run", seed=7)
     )
-    cluster = session.cluster(ClusterSpec(), owner="test")
+    cluster = session.cluster(resolve(), owner="test")
     cluster.agent("C1", ["orders"])
     cluster.nodes[1].pause()
     pids = [endpoint.pid for endpoint in (*cluster.nodes, *cluster.agents)]
@@ -100,14 +100,14 @@ def test_nothing_is_left_after_close(tmp_path: Path) -> None:
 
 
 def test_dead_launcher_is_reported_and_replaced(session: Session) -> None:
-    cluster = session.cluster(ClusterSpec(), owner="test")
+    cluster = session.cluster(resolve(), owner="test")
     psutil.Process(cluster.nodes[0].pid).parent().kill()  # type: ignore[union-attr]
     with pytest.raises((LauncherDied, NodeDied, ConditionNotMet)):
         cluster.nodes[0].restart()
     message = session.revive()
     assert "killed by SIGKILL" in message
     assert "s1" in message
-    replacement = session.cluster(ClusterSpec(), owner="test")
+    replacement = session.cluster(resolve(), owner="test")
     replacement.wait_converged(within_s=20)
     replacement.close()
     cluster.close()
@@ -115,7 +115,7 @@ def test_dead_launcher_is_reported_and_replaced(session: Session) -> None:
 
 
 def test_dead_proxy_backend_is_replaced_and_its_links_restored(session: Session) -> None:
-    cluster = session.cluster(ClusterSpec(), owner="test")
+    cluster = session.cluster(resolve(), owner="test")
     fault = cluster.isolate(cluster.nodes[2])
     launcher = psutil.Process(cluster.nodes[0].pid).parent()
     name = session.link_backend.name
@@ -133,7 +133,7 @@ def test_dead_proxy_backend_is_replaced_and_its_links_restored(session: Session)
 def test_hung_proxy_backend_is_replaced_and_recorded_as_a_fault(session: Session) -> None:
     """Toxiproxy 2.12 hangs on a cut or heal of a link whose client has stopped reading."""
     program = ExternalProgram(Function(stream))
-    cluster = session.cluster(ClusterSpec(nodes=2, program=program), owner="test")
+    cluster = session.cluster(resolve(nodes=2, program=program), owner="test")
     (listen, *_) = (link.listen for link in cluster.links.links if link.target == "s1")
     with socket.create_connection(socket_address(listen)), cluster.record() as recording:
         while PROXY_BACKEND_REPLACED not in [fault.description for fault in cluster.faults]:
@@ -163,7 +163,7 @@ def test_failure_to_restore_one_cluster_does_not_block_the_others(
     def refuse(_api: object) -> None:
         raise TargetNotAnswering("s1")
 
-    first, second = (session.cluster(ClusterSpec(nodes=2), owner="test") for _ in range(2))
+    first, second = (session.cluster(resolve(nodes=2), owner="test") for _ in range(2))
     monkeypatch.setattr(first.links, "restore", refuse)
     (backend,) = session._backends.running.values()
     backend.process.kill()
@@ -182,6 +182,6 @@ def test_stalls_are_measured_only_while_a_cluster_is_open(session: Session) -> N
         return session.stalled_s_since(0) - before >= 5
 
     for _ in range(2):
-        with closing(session.cluster(ClusterSpec(nodes=1), owner="test")):
+        with closing(session.cluster(resolve(nodes=1), owner="test")):
             assert is_seen_to_stall()
         assert not is_seen_to_stall()

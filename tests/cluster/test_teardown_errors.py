@@ -4,10 +4,10 @@ import pytest
 
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.machine.processes import Process
 from cutheal.harness.network.proxies.links import Links
+from cutheal.harness.resolver.clusters import resolve
 
 pytestmark = pytest.mark.usefixtures("warm_launchers")
 
@@ -34,7 +34,7 @@ def test_interrupted_close_leaks_nothing(
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    cluster = session.cluster(ClusterSpec(nodes=2), owner="test")
+    cluster = session.cluster(resolve(nodes=2), owner="test")
     with monkeypatch.context() as patch:
         patch.setattr(*step, interrupt)
         with pytest.raises(KeyboardInterrupt):

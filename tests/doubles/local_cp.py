@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from cutheal.harness.nodecore_program.program import Nodecore
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import Start
 from cutheal.nodecore.consistency.protocol import ReadRequest, Response, WriteRequest
 from cutheal.nodecore.consistency.service import EventSink, naming_groups

@@ -12,10 +12,10 @@ import pytest
 import requests
 
 import cutheal
+from cutheal.files.text_files import MAX_DEPTH
 from cutheal.harness.interactive.console import describe_error
 from cutheal.harness.interactive.node_requests import capture_response
 from cutheal.harness.interactive.request_body import BODY_BYTES_MAX
-from cutheal.text_files import MAX_DEPTH
 from tests.interactive.conftest import TIMEOUT_REAL_S, ControlClient
 
 HEAL = b'{"command": "heal"}'

@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 
 from cutheal import ConditionNotMet, Cut
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.waits.waiting import wait_for
 from tests.link.ends import DEADLINE_S, assert_reset, assert_silent, exchange, passes, receive
 

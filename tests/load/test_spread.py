@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from cutheal.clock import REAL_PACE
+from cutheal.execution.clock import REAL_PACE
 from cutheal.harness.load import running_load
 from cutheal.harness.load.latencies import Latencies
 from cutheal.harness.load.load import Load, LoadMark

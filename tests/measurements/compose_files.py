@@ -9,7 +9,7 @@ from collections import Counter
 from pathlib import Path
 
 from cutheal import Compose, ProgramError
-from cutheal.excerpt import pluralize
+from cutheal.output.excerpt import pluralize
 
 SERVICES = "\nservices:"
 

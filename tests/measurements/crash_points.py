@@ -13,11 +13,12 @@ from statistics import median
 from typing import NamedTuple
 
 from cutheal import Cluster, Node, NotInstalled
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cli.commands.command_session import add_cluster_options, command_session
 from cutheal.harness.cli.commands.output import ExitCode, parse_arguments, print_result
-from cutheal.harness.cluster.spec import ClusterSpec, spec_of_system
 from cutheal.harness.machine.disks.recording.file_trees import stored_bytes
+from cutheal.harness.plan.cluster_plan import ClusterPlan
+from cutheal.harness.resolver.clusters import resolve
 from cutheal.systems import Etcd, Postgres
 from tests.cluster.crash_points.shop import SQLITE_SHOP
 
@@ -26,7 +27,7 @@ WITHIN_S = 120
 
 
 class Subject(NamedTuple):
-    spec: Callable[[], ClusterSpec]
+    spec: Callable[[], ClusterPlan]
     write: Callable[[Node, int], object]
     """Makes this many writes, each of which is synced."""
 
@@ -39,14 +40,14 @@ def write_rows(node: Node, count: int) -> None:
 
 SUBJECTS = {
     "SQLite": Subject(
-        lambda: ClusterSpec(nodes=1, program=SQLITE_SHOP, disk=True, time_scale=1),
+        lambda: resolve(nodes=1, program=SQLITE_SHOP, disk=True, time_scale=1),
         lambda node, count: [node.api.post(f"/{number}") for number in range(count)],
     ),
     "etcd": Subject(
-        lambda: spec_of_system(nodes={"": Etcd()}, disk=True),
+        lambda: resolve(nodes={"": Etcd()}, disk=True),
         lambda node, count: [node.api.write_key(f"key{number}", number) for number in range(count)],
     ),
-    "PostgreSQL": Subject(lambda: spec_of_system(nodes={"": Postgres()}, disk=True), write_rows),
+    "PostgreSQL": Subject(lambda: resolve(nodes={"": Postgres()}, disk=True), write_rows),
 }
 
 

@@ -18,11 +18,10 @@ from cutheal.harness.cli.commands.command_session import add_cluster_options, co
 from cutheal.harness.cli.commands.output import ExitCode, parse_arguments, print_result
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.http.client import ApiError, Unreachable
 from cutheal.harness.nodecore_program.client import Instance, NodeApi
-from cutheal.harness.nodecore_program.keywords import with_variant
 from cutheal.harness.nodecore_program.ownership import owner_of
+from cutheal.harness.resolver.clusters import resolve
 
 GOAL = 0.9
 CONNECTIONS = 4
@@ -41,9 +40,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     add_cluster_options(parser)
     arguments = parse_arguments(parser, argv)
     with command_session(arguments) as session:
-        cluster = session.cluster(
-            ClusterSpec(**with_variant({"nodes": 3, "cp": True})), owner="ephemeral rate"
-        )
+        cluster = session.cluster(resolve(nodes=3, cp=True), owner="ephemeral rate")
         before, without, refused = measure(cluster, arguments.seconds)
     rates = {"before_per_s": round(before), "without_quorum_per_s": round(without)}
     document = rates | {"ratio": round(without / before, 3), "persistent_refused": refused}

@@ -17,7 +17,7 @@ from cutheal.harness.cli.commands.bench.registry_load import long_lived_instance
 from cutheal.harness.cli.commands.command_session import add_cluster_options, command_session
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.spec import ClusterSpec
+from cutheal.harness.resolver.clusters import resolve
 
 TIMEOUTS = ("report", "verify", "pull", "load", "sync")
 """Calls that carry megabytes. The protocol's 3 s timeout is too short for them in accelerated time."""
@@ -46,7 +46,7 @@ def main() -> None:
     arguments = parser.parse_args()
     with command_session(arguments) as session:
         config = {f"timings.{name}_timeout_s": 30.0 / arguments.time_scale for name in TIMEOUTS}
-        spec = ClusterSpec(nodes=arguments.nodes, time_scale=arguments.time_scale, config=config)
+        spec = resolve(nodes=arguments.nodes, time_scale=arguments.time_scale, config=config)
         cluster = session.cluster(spec, owner="hundred_thousand")
         for row in measure(cluster, arguments.instances):
             print(f"{row.what:64} {row.value:12,.2f} {row.unit}", flush=True)

@@ -11,7 +11,7 @@ from itertools import cycle
 from pathlib import Path
 from random import Random
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.search.pytest_runner import throttled_runner
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport

@@ -7,10 +7,10 @@ import pytest
 
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.nodecore_program.agent import Agent
+from cutheal.harness.resolver.clusters import resolve
 
 pytestmark = [pytest.mark.requirement("R20"), pytest.mark.cluster(nodes=2)]
 
@@ -54,7 +54,7 @@ def test_links_to_a_paused_agent_are_verified_through_the_relay(cluster: Cluster
 
 
 def test_a_dead_relay_fails_the_next_cut_and_is_replaced(session: Session) -> None:
-    cluster = session.cluster(ClusterSpec(nodes=2), owner="test")
+    cluster = session.cluster(resolve(nodes=2), owner="test")
     agent = cluster.agent("C3", subscribes=["ServiceA0"])
     s1, s2 = cluster.nodes
     fault = cluster.cut(s1, agent)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from cutheal import Command, ExternalProgram, Unsupported
-from cutheal.harness.programs import Capability
+from cutheal.harness.programs.protocol import Capability
 from tests.fixtures.warm_pytest import DISABLED_PLUGINS
 from tests.programs.test_same_ports import SERVER
 

@@ -7,24 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.nodecore_program.keywords import with_variant
 from cutheal.harness.nodecore_program.program import Nodecore
-from cutheal.harness.programs import (
-    Capability,
-    Command,
-    ExternalProgram,
-    Function,
-    HttpOk,
-    LogLine,
-    ProgramError,
-    Wsgi,
-    program_named,
-)
 from cutheal.harness.programs.code import CodeNotFound, code_of, load, load_function
-from cutheal.harness.programs.plan import Address, NodePlan
-from cutheal.harness.programs.protocol import BadSpec
-from cutheal.harness.programs.system import System
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.forms import Command, Function, Wsgi
+from cutheal.harness.programs.node_plan import Address, NodePlan
+from cutheal.harness.programs.protocol import BadSpec, Capability, ProgramError
+from cutheal.harness.programs.readiness import HttpOk, LogLine
+from cutheal.harness.resolver.clusters import resolve
+from cutheal.harness.resolver.named import description_named
 from cutheal.nodecore.settings import parse
 from tests.programs import wrong
 
@@ -80,12 +71,12 @@ def nested_function():
         (lambda: external(probe="PING"), "'PING'"),
         (lambda: Wsgi("shop:make", env={"DB": "{link[redis]}"}), "{link[redis]}"),
         (lambda: Function("shop:run", env={"PORT": 6379}), "6379"),
-        (lambda: System({}), "nodes"),
-        (lambda: System({"a shop": external()}), "'a shop'"),
-        (lambda: System({"shop": wrong.makes_silence}), "nodes['shop']"),
-        (lambda: program_named("tests.programs.wrong:SHOP"), "SHOP"),
-        (lambda: program_named("tests.programs.wrong:NOT_A_FUNCTION"), "NOT_A_FUNCTION"),
-        (lambda: program_named("tests.nothing:SHOP"), "'tests.nothing'"),
+        (lambda: resolve(nodes={}), "nodes"),
+        (lambda: resolve(nodes={"a shop": external()}), "'a shop'"),
+        (lambda: resolve(nodes={"shop": wrong.makes_silence}), "nodes['shop']"),
+        (lambda: description_named("tests.programs.wrong:SHOP"), "SHOP"),
+        (lambda: description_named("tests.programs.wrong:NOT_A_FUNCTION"), "NOT_A_FUNCTION"),
+        (lambda: description_named("tests.nothing:SHOP"), "'tests.nothing'"),
     ],
 )
 def test_an_invalid_description_raises_a_one_line_error(describe, named):
@@ -104,12 +95,12 @@ def external(**fields):
 )
 def test_an_object_that_is_not_a_program_is_refused(program):
     with pytest.raises(BadSpec, match="program"):
-        ClusterSpec(program=program)
+        resolve(program=program)
 
 
 def test_an_external_program_has_no_profiles():
     with pytest.raises(BadSpec, match="corrected"):
-        with_variant({"program": external(), "profile": "corrected"})
+        resolve(program=external(), profile="corrected")
 
 
 # ---- capabilities ----

@@ -11,18 +11,10 @@ from cutheal import ApiError
 from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.machine.waits.waiting import WaitTimeout
-from cutheal.harness.programs import (
-    Capability,
-    Command,
-    ExternalProgram,
-    Function,
-    HttpOk,
-    LogLine,
-    ProgramError,
-    TcpOpen,
-    Unsupported,
-    Wsgi,
-)
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.forms import Command, Function, Wsgi
+from cutheal.harness.programs.protocol import Capability, ProgramError, Unsupported
+from cutheal.harness.programs.readiness import HttpOk, LogLine, TcpOpen
 from tests.programs import wrong
 from tests.programs.never_ready import match_timeout
 

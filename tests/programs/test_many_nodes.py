@@ -1,22 +1,12 @@
-"""The limits on the size of a cluster."""
+"""The largest cluster really works."""
 
 import shutil
 
 import pytest
 
-from cutheal import BadSpec, Command, ExternalProgram, LogLine
-from cutheal.harness.cluster.spec import ClusterSpec
+from cutheal import Command, ExternalProgram
 
-IDLE = ["sh", "-c", "echo up; exec sleep 600"]
 SERVER = ["redis-server", "--save", "", "--protected-mode", "no"]
-
-
-@pytest.mark.parametrize(("netns", "limit"), [(False, 20), (True, 50)])
-def test_the_node_limit_depends_on_the_network_mode(netns, limit):
-    program = ExternalProgram(Command(IDLE, netns=netns), ready=LogLine("up"))
-    assert ClusterSpec(program=program, nodes=limit).nodes == limit
-    with pytest.raises(BadSpec, match=f"{limit}.*{limit + 1}"):
-        ClusterSpec(program=program, nodes=limit + 1)
 
 
 @pytest.mark.takes_long

@@ -9,7 +9,7 @@ import pytest
 
 from cutheal import Command, ExternalProgram, LogLine, ProgramError, Unreachable, Wsgi
 from cutheal.harness.machine.logs.dead_threads import dead_threads
-from cutheal.verdicts import Rating
+from cutheal.outcomes.verdicts import Rating
 from tests.programs import careless_node
 
 ARGV = [sys.executable, careless_node.__file__, "{host}", "{port}"]
@@ -31,7 +31,7 @@ def start(cluster_factory):
 def warnings_after(cluster, code, names=None):
     for name in names or cluster.names:
         cluster[name].api.post("/", code)
-    warnings = cluster.parts.node_warnings
+    warnings = cluster.parts.deployment.node_warnings
     warnings.look()
     return [death.text for death in warnings.take_dead_threads()] + warnings.shared_files()
 
@@ -128,8 +128,8 @@ def test_a_death_is_a_violation_only_if_the_thread_was_running_before_a_fault(
             STEPS[step](cluster)
         else:
             cluster["s1"].api.post("/", START[kind] if step == "start" else END)
-    cluster.parts.node_warnings.look()
-    assert [death.rating for death in cluster.parts.node_warnings.take_dead_threads()] == [rating]
+    cluster.parts.deployment.node_warnings.look()
+    assert [death.rating for death in cluster.parts.deployment.node_warnings.take_dead_threads()] == [rating]
 
 
 DIES_IN_SHUTDOWN = """
@@ -150,8 +150,10 @@ def test_a_death_in_the_shutdown_of_its_own_node_is_a_fact(cluster_factory, opti
     command = Command([sys.executable, *options, "-c", DIES_IN_SHUTDOWN])
     cluster = cluster_factory(program=ExternalProgram(command, ready=LogLine("working")), nodes=1)
     cluster["s1"].terminate()
-    cluster.parts.node_warnings.look()
-    assert [death.rating for death in cluster.parts.node_warnings.take_dead_threads()] == [Rating.FACT]
+    cluster.parts.deployment.node_warnings.look()
+    assert [death.rating for death in cluster.parts.deployment.node_warnings.take_dead_threads()] == [
+        Rating.FACT
+    ]
 
 
 def test_a_death_is_a_fact_if_the_node_exits_and_its_policy_restarts_it(cluster_factory):
@@ -162,8 +164,10 @@ def test_a_death_is_a_fact_if_the_node_exits_and_its_policy_restarts_it(cluster_
     with pytest.raises(Unreachable):
         s1.api.post("/", f"{END}; os._exit(1)")
     cluster.wait_until(lambda: s1.pid != first_pid, True, within_s=60)
-    cluster.parts.node_warnings.look()
-    assert [death.rating for death in cluster.parts.node_warnings.take_dead_threads()] == [Rating.FACT]
+    cluster.parts.deployment.node_warnings.look()
+    assert [death.rating for death in cluster.parts.deployment.node_warnings.take_dead_threads()] == [
+        Rating.FACT
+    ]
 
 
 WORKER_WITH_OWN_LOG = """
@@ -180,8 +184,8 @@ threading.Event().wait()
 def test_a_thread_is_reported_although_its_node_has_no_socket_and_logs_to_a_file(cluster_factory):
     command = Command([sys.executable, "-c", WORKER_WITH_OWN_LOG])
     cluster = cluster_factory(program=ExternalProgram(command, ready=LogLine("working")), nodes=1)
-    cluster.parts.node_warnings.look()
-    (death,) = cluster.parts.node_warnings.take_dead_threads()
+    cluster.parts.deployment.node_warnings.look()
+    (death,) = cluster.parts.deployment.node_warnings.take_dead_threads()
     assert "ZeroDivisionError" in death.text
 
 

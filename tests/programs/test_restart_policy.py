@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cutheal import Command, ExternalProgram, LogLine, NodeDied, ProgramError, Wsgi
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes import restarts
 from cutheal.harness.machine.kernel import linux
 from tests.fixtures.conftest import InnerRun

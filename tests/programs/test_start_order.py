@@ -9,7 +9,7 @@ import pytest
 from cutheal import Command, ExternalProgram, LogLine, NodeDied, ProgramError, Unsupported
 from cutheal.harness.cluster.reuse import search_reuse
 from cutheal.harness.cluster.reuse.modes import ReuseMode
-from cutheal.harness.cluster.spec import spec_of_system
+from cutheal.harness.resolver.clusters import resolve
 from tests.cluster.conftest import session
 from tests.programs.never_ready import match_timeout
 
@@ -106,7 +106,7 @@ def test_a_system_is_formed_once_before_the_nodes_that_wait_for_it(cluster_facto
 def test_a_search_reuses_a_formed_cluster_but_never_restores_it(session, monkeypatch):
     monkeypatch.setattr(search_reuse, "SLOW_START_REAL_S", 0.0)
     session.reuse.mode = ReuseMode.KEEP_DATA
-    spec = spec_of_system(FORMED)
+    spec = resolve(nodes=FORMED)
     assert session.reuse.keep(session.cluster(spec, owner="first")) is None
     second = session.cluster(spec, owner="second")
     assert (second.is_quick, second["db"].api.get("/members").text) == (True, "db replica\n")
@@ -117,7 +117,7 @@ def test_a_search_reuses_a_formed_cluster_but_never_restores_it(session, monkeyp
 def test_a_search_restores_a_cluster_in_its_order(session, monkeypatch):
     monkeypatch.setattr(search_reuse, "SLOW_START_REAL_S", 0.0)
     session.reuse.mode = ReuseMode.RESTORE_DATA
-    spec = spec_of_system({"app": application(after=["db"]), "db": SLOW})
+    spec = resolve(nodes={"app": application(after=["db"]), "db": SLOW})
     first = session.cluster(spec, owner="first")
     pid = first["app"].pid
     assert session.reuse.keep(first) is None

@@ -82,6 +82,6 @@ def test_a_reset_reaches_the_program_of_each_node(cluster_factory):
     cluster = cluster_factory(nodes={"left": notebook, "right": replace(notebook, name="another")})
     for node in cluster.nodes:
         node.api.post("/")
-        assert cluster.program.view(node).data
-        assert cluster.program.begin_again(node) == ""
-        assert not cluster.program.view(node).data
+        assert node.program.view(node).data
+        assert node.program.begin_again(node) == ""
+        assert not node.program.view(node).data

@@ -3,7 +3,7 @@
 import threading
 import time
 
-from cutheal.harness.programs import HttpClient
+from cutheal.harness.http.client import HttpClient
 
 
 def fails_at_once(node):

@@ -5,7 +5,7 @@ from collections import defaultdict
 import pytest
 
 from cutheal import Inconclusive, WorkloadPlan
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 from tests.observations import take_observed, take_unchecked
 from tests.replication.stores import add_wins, quirks
 from tests.replication.subjects import KEYS, on_store, program

@@ -14,7 +14,7 @@ def test_proxy_mode_refuses_a_store_that_waits_for_a_time_of_day(cluster_factory
     cluster = cluster_factory(**on_store(store).kwargs)
     with pytest.raises(Unsupported, match="netns=True"):
         cluster.check_replication("clock_skew", KEYS, within_s=5, stories=["skew-many-updates"])
-    assert "failed" not in [verdict for _, verdict, *_ in cluster.parts.replication_rows]
+    assert "failed" not in [row.cells[1] for row in cluster.parts.result_rows]
 
 
 @on_store(WaitsWhileAPeerCrashes)

@@ -18,6 +18,7 @@ from cutheal import (
     read_history,
 )
 from cutheal.harness.checkers.model_registry import check_history
+from cutheal.harness.cluster.crash_points.run_log import CrashPointRuns
 from cutheal.harness.cluster.replication.clients import load
 from cutheal.harness.cluster.replication.rounds import crash_points
 from tests.replication.stores import durable, quirks
@@ -107,7 +108,7 @@ def test_further_exits_at_a_failed_point_are_no_second_failure(cluster_factory):
         cluster = cluster_of(cluster_factory, quirks.RewritesItsStateInPlace)
         with pytest.raises(NodeDied, match="ValueError"):
             cluster.check_replication("crash_points", KEYS, **BRIEFLY)
-        if cluster.parts.crash_point_runs[0].current:
+        if cluster.parts.features[CrashPointRuns].runs[0].current:
             break
     survivor = next(node for node in cluster.nodes if node.is_running)
     os.kill(survivor.process.pid, signal.SIGTERM)

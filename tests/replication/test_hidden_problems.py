@@ -6,7 +6,7 @@ import pytest
 
 from cutheal import DistributedSystem, ExternalProgram, Function, NodeDied, Refused, read_history
 from cutheal.harness.checkers import Outcome
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 from tests.observations import take_observed
 from tests.replication.stores import one_way, quirks
 from tests.replication.subjects import KEYS, on_store, program

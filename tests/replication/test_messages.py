@@ -5,7 +5,7 @@ import re
 import pytest
 
 from cutheal import LONG_SCENARIOS, SCENARIOS, ConditionNotMet, read_history
-from cutheal.fixtures.reporting import replication_table
+from cutheal.fixtures.reporting import check_tables
 from cutheal.harness.cluster import progress
 from cutheal.harness.cluster.replication.fault_kinds import SCENARIOS_BY_KIND
 from tests.fixtures.conftest import inner, link_server
@@ -61,14 +61,14 @@ def test_the_summary_says_each_weakness_once_and_has_the_facts_with_v(inner, pyt
     [("passed", False), ("failed", False), ("not applicable", False), ("not tested", True)],
 )
 def test_the_summary_recommends_a_scenario_until_it_has_settled_its_kind_of_fault(verdict, is_recommended):
-    [(_, text)] = replication_table.LAYOUT.footer([("test", "far_behind", verdict, "1", "1 of 1", "1 s")])
+    [(_, text)] = check_tables.REPLICATION.footer([("test", "far_behind", verdict, "1", "1 of 1", "1 s")])
     assert ("(far_behind)" in text) is is_recommended
     assert "(long_partition)" in text
 
 
 def test_the_summary_recommends_nothing_after_all_scenarios():
     rows = [("test", scenario, "passed") for scenario in (*SCENARIOS, *LONG_SCENARIOS, "clock_skew")]
-    assert list(replication_table.LAYOUT.footer(rows)) == []
+    assert list(check_tables.REPLICATION.footer(rows)) == []
     assert {name for names in SCENARIOS_BY_KIND.values() for name in names} <= {row[1] for row in rows}
 
 
@@ -108,8 +108,8 @@ def test_the_summary_has_the_measured_duration_of_the_longest_fault(cluster):
     cluster.check_replication("flapping", KEYS, stories=["update"], for_s=2, durable=False)
     cuts = [fault for fault in read_history(cluster.histories[-1]).faults if fault.facts.cut]
     longest_s = max(cut.until_ns - cut.since_ns for cut in cuts) / 1e9
-    (row,) = cluster.parts.replication_rows
-    assert float(row[-2].removesuffix(" s")) == pytest.approx(longest_s, abs=0.06)
+    (row,) = cluster.parts.result_rows
+    assert float(row.cells[-1].removesuffix(" s")) == pytest.approx(longest_s, abs=0.06)
 
 
 def failure_of(cluster, scenario, **arguments):

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from cutheal.clock import monotonic_ns
-from cutheal.failure_facts import FailureFacts, NodeExit
+from cutheal.execution.clock import monotonic_ns
 from cutheal.harness.machine.logs.node_log import Arrivals
 from cutheal.harness.machine.logs.node_log import NodeLog as Log
 from cutheal.harness.machine.processes import Exit, ProcessDied
@@ -17,6 +16,7 @@ from cutheal.harness.report.leaders import Leadership, logged_leaderships
 from cutheal.harness.report.log_times import LogTimes
 from cutheal.harness.report.node_logs import LoggedLine, read_log
 from cutheal.harness.report.run_record import NodeRecord, Span, record_of
+from cutheal.outcomes.failure_facts import FailureFacts, NodeExit
 from tests.report.bundles import BEGIN, S, write_bundle
 
 if TYPE_CHECKING:

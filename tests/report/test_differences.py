@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal import Instance
-from cutheal.differences import DIFFERENCES_MAX, describe_differences, differences_if_long
+from cutheal.output.differences import DIFFERENCES_MAX, describe_differences, differences_if_long
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from types import SimpleNamespace as Namespace
 
 import pytest
 
-from cutheal.clock import REAL_PACE
+from cutheal.execution.clock import REAL_PACE
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.faults.active import ActiveFault, block_exit_time
 from cutheal.harness.faults.description_parser import INHERITED_SUFFIX, fault_facts, fault_name

@@ -4,10 +4,10 @@ import re
 
 import pytest
 
-from cutheal.failure_facts import FailureFacts
 from cutheal.harness.report.findings import find_anomalies
 from cutheal.harness.report.headline import headline
 from cutheal.harness.report.run_record import RunRecord
+from cutheal.outcomes.failure_facts import FailureFacts
 from tests.checkers.scripts import history_of
 from tests.fixtures.conftest import inner, link_server
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness import cli
 from cutheal.harness.cli.commands import explore_result
 from cutheal.harness.cli.commands.output import ExitCode
@@ -74,7 +74,7 @@ def test_a_collection_that_hangs_is_stopped(
 
 def test_a_machine_that_never_reports_is_given_up(tmp_path: Path) -> None:
     source = """
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cli.commands import machines
 machines.REMOTE_SOURCE = "channel.receive(); channel.receive()"
 assert machines.search_on(["popen"], lambda _: [], print, monotonic()) == []

@@ -10,7 +10,7 @@ from textwrap import dedent
 
 import pytest
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cluster.nemesis.run_request import RunRequest

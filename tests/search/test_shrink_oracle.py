@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cli.commands.minimize import choose_test
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.schedule import Kill, Pause, Schedule

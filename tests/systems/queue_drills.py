@@ -9,6 +9,7 @@ from typing import NamedTuple
 import pytest
 
 from cutheal import DRILLS, Command, ExternalProgram, LogLine, NotRecovered
+from cutheal.harness.cluster.drills.drill_log import Drills
 from cutheal.harness.cluster.drills.results import DrillVerdict
 from cutheal.systems import Postgres, Redis
 from tests.systems.worker_queues import OPENERS
@@ -87,7 +88,7 @@ def drill_queue(cluster_factory, queue, settings, title, done_file, job_real_s=0
             cluster.drill(event, submit, done=lambda: done_file.read_text().split(), **options)
         except NotRecovered as error:
             print(error)
-    drill = cluster.parts.drills[-1]
+    drill = cluster.parts.features[Drills].records[-1]
     print(drill)
     if drill.verdict == DrillVerdict.NOT_RECOVERED:
         return {"stuck"}

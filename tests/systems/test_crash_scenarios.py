@@ -3,6 +3,7 @@
 import pytest
 
 from cutheal import NodeDied
+from cutheal.harness.cluster.crash_points.run_log import CrashPointRuns
 from cutheal.systems import Etcd, Galera, MySQL, Postgres, Redis
 from cutheal.systems.redis_server import DAMAGED_TAIL, RedisServer
 from tests.systems.contract import require
@@ -54,7 +55,7 @@ def test_etcd_without_the_fix_does_not_start_after_a_crash_in_a_snapshot(cluster
     cluster = cluster_factory(program=require(system), disk=True)
     with pytest.raises(NodeDied, match=r"panic: .* state.commit"):
         cluster.check_replication("crash_points")
-    (run,) = cluster.parts.crash_point_runs
+    (run,) = cluster.parts.features[CrashPointRuns].runs
     assert run.tried < run.turns.total  # The steps of a snapshot are rare, so they come early.
 
 

@@ -6,7 +6,7 @@ import psutil
 import pytest
 
 from cutheal.harness.cluster.session import Session, SessionOptions
-from cutheal.harness.cluster.spec import ClusterSpec, spec_of_system
+from cutheal.harness.resolver.clusters import resolve
 from cutheal.systems import MySQL, Postgres, Redis
 from tests.doubles.other_user import STRANGER, needs_root, response_to, run_as
 from tests.systems.contract import require
@@ -51,7 +51,7 @@ def test_toxiproxy_runs_beside_a_system_only_if_it_is_asked_for(tmp_path, links,
             return cluster.links.server.backend
 
     with closing(Session(options)) as session:
-        assert backend_of(ClusterSpec(nodes=1)) == "toxiproxy"
-        assert backend_of(spec_of_system({"db": require(Redis(netns=False))})) == expected
-        assert backend_of(ClusterSpec(nodes=1)) == "toxiproxy"
+        assert backend_of(resolve(nodes=1)) == "toxiproxy"
+        assert backend_of(resolve(nodes={"db": require(Redis(netns=False))})) == expected
+        assert backend_of(resolve(nodes=1)) == "toxiproxy"
         assert session.leaks() == []

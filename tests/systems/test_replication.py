@@ -19,6 +19,7 @@ from cutheal import (
     read_history,
 )
 from cutheal.harness.checkers.model_registry import check_history
+from cutheal.outcomes.verdicts import Case
 from cutheal.systems import (
     Etcd,
     Galera,
@@ -33,7 +34,6 @@ from cutheal.systems import (
     RedisSentinel,
 )
 from cutheal.systems.redis_server import LOSS_IN_FAILOVER, LOSS_IN_RESTART
-from cutheal.verdicts import Case
 from tests.observations import take_observed
 from tests.systems.contract import require
 

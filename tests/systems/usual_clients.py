@@ -15,7 +15,7 @@ import sqlalchemy
 from django.db.utils import ConnectionHandler
 from redis.backoff import NoBackoff
 
-from cutheal.coroutines import resolve_awaitable
+from cutheal.execution.coroutines import resolve_awaitable
 
 WRITE = "INSERT INTO visits VALUES ({})"
 LIBPQ = (

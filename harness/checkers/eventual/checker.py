@@ -4,13 +4,13 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from math import inf
 
-from cutheal.excerpt import join_words, pluralize
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
 from cutheal.harness.checkers.formatting import MAX_LISTED, abbreviate, format_key
 from cutheal.harness.checkers.grouping import final_reads, group_map_operations, successful
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.operation import FINAL_READ_PREFIX, Operation, Outcome, Value
 from cutheal.harness.checkers.verdict import Anomaly, Conclusion, Finding, conclude
+from cutheal.output.excerpt import join_words, pluralize
 
 PROBLEMS = {
     Anomaly.UNEXPECTED: "a value appeared that was never written",

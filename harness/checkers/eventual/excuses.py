@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, dropwhile, islice
 
-from cutheal.excerpt import excerpt
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
 from cutheal.harness.checkers.formatting import abbreviate
 from cutheal.harness.checkers.grouping import final_reads, group_map_operations, successful
@@ -16,6 +15,7 @@ from cutheal.harness.checkers.operation import Operation, Outcome, Value
 from cutheal.harness.checkers.promises import DataLoss
 from cutheal.harness.checkers.verdict import Anomaly, Finding
 from cutheal.harness.faults.facts import FaultKind
+from cutheal.output.excerpt import excerpt
 
 Subhistory = Sequence[Operation]
 

@@ -4,13 +4,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
-from cutheal.excerpt import join_words
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.eventual.legal_values import replicas_of
 from cutheal.harness.checkers.history import FaultSpan, History
 from cutheal.harness.checkers.models import value_written
 from cutheal.harness.checkers.operation import Operation, Outcome, Value
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
+from cutheal.output.excerpt import join_words
 
 _OUTCOMES = {Outcome.OK: "acknowledged", Outcome.FAIL: "refused", Outcome.INFO: "outcome unknown"}
 

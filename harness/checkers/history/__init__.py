@@ -39,11 +39,11 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from cutheal.clock import REAL_PACE, Pace, monotonic_ns
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import REAL_PACE, Pace, monotonic_ns
 from cutheal.harness.checkers.operation import Operation, Outcome
 from cutheal.harness.checkers.promises import DataLoss, Promises
 from cutheal.harness.faults.facts import NO_FACTS, FaultFacts
+from cutheal.outcomes.errors import CuthealError
 
 NEMESIS = "nemesis"
 FAULT = "fault"

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
-from cutheal.clock import REAL_PACE, Pace
+from cutheal.execution.clock import REAL_PACE, Pace
 from cutheal.harness.checkers.formatting import format_value
 from cutheal.harness.checkers.history import DATA_LOSS, FAULT, PROMISES, SPEED, FaultSpan, Json, Kind
 from cutheal.harness.checkers.operation import BadOperation, Value, frozen

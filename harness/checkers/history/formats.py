@@ -11,11 +11,11 @@ from itertools import chain
 
 import msgspec
 
-from cutheal.errors import CuthealError
+from cutheal.files.text_files import MAX_DIGITS, is_deeper, too_deep, too_many_digits
 from cutheal.harness.checkers.history import BadHistory, Json, edn, etcd
 from cutheal.harness.checkers.history.limits import EXCERPT_LENGTH, MAX_DEPTH, parse_fraction
 from cutheal.harness.checkers.operation import BadOperation
-from cutheal.text_files import MAX_DIGITS, is_deeper, too_deep, too_many_digits
+from cutheal.outcomes.errors import CuthealError
 
 Records = Iterator[tuple[int, Json]]
 """Parsed records, each with the number of its last line."""

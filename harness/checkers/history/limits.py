@@ -3,8 +3,8 @@
 import math
 from decimal import Decimal, InvalidOperation
 
+from cutheal.files.text_files import GIB_IN_MIB, MAX_DIGITS
 from cutheal.harness.checkers.operation import MAX_VALUE_DEPTH, BadOperation
-from cutheal.text_files import GIB_IN_MIB, MAX_DIGITS
 
 MAX_DEPTH = MAX_VALUE_DEPTH + 100
 """The limit on nesting in a whole event. It leaves room for the objects and lists around a value."""

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import msgspec
 
-from cutheal.clock import REAL_PACE, Pace
+from cutheal.execution.clock import REAL_PACE, Pace
 from cutheal.harness.checkers.history import FAULT, NEMESIS, SPEED, Call, History, HistoryWriter, Json, Kind
 from cutheal.harness.checkers.history.reader import HistoryBuilder
 from cutheal.harness.checkers.operation import Operation, Value

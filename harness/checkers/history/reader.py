@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
+from cutheal.files.text_files import UnreadableFile, text_lines
 from cutheal.harness.checkers.history import (
     DATA_LOSS,
     FAULT,
@@ -26,7 +27,6 @@ from cutheal.harness.checkers.history.limits import EXCERPT_LENGTH, MAX_SIZE_MIB
 from cutheal.harness.checkers.history.table import OperationTable
 from cutheal.harness.checkers.history.unreplicated import rows_that_may_be_lost
 from cutheal.harness.checkers.operation import ABSENT, BadOperation, Outcome, Value, frozen
-from cutheal.text_files import UnreadableFile, text_lines
 
 PROGRESS_INTERVAL = 10_000
 """The number of lines between two calls of `watch`."""

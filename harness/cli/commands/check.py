@@ -9,8 +9,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cutheal.errors import CuthealError
-from cutheal.excerpt import pluralize, printable
 from cutheal.harness import checkers
 from cutheal.harness.checkers import (
     MODELS,
@@ -39,6 +37,8 @@ from cutheal.harness.checkers.verdict import explain_finding
 from cutheal.harness.cli.commands import output
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cli.commands.search_arguments import parse_duration
+from cutheal.outcomes.errors import CuthealError
+from cutheal.output.excerpt import pluralize, printable
 
 SAMPLE_SIZE = 1000
 """How many operations are examined to suggest another model."""

@@ -11,7 +11,6 @@ from pathlib import Path
 
 from cutheal.harness.cli.commands.output import ExitCode, add_allowed_users, add_json
 from cutheal.harness.cluster.session import Session, SessionOptions
-from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.http.client import ApiError, Unreachable
 from cutheal.harness.machine.containers.engine import NoContainers
@@ -27,6 +26,7 @@ from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
 from cutheal.harness.programs.protocol import BadSpec, ProgramError, Unsupported
+from cutheal.harness.resolver.settings import TIME_SCALE_DEFAULT
 
 RUNTIME_FAILURES = (
     ApiError,

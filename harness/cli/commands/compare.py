@@ -14,10 +14,10 @@ from rich.console import Console
 from rich.table import Column, Table
 from rich.text import Text
 
-from cutheal.excerpt import printable
 from cutheal.harness.cli.commands.output import ExitCode, add_json, print_result
 from cutheal.harness.load.conditions import ConditionsDiffer, require_same_conditions
 from cutheal.harness.load.results_file import COMPARED_LATENCIES, BadResultsFile, read_results
+from cutheal.output.excerpt import printable
 
 CONSOLE_WIDTH = 160
 

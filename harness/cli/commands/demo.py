@@ -7,7 +7,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
 from typing import Any
 
-from cutheal.differences import describe_differences
 from cutheal.harness.cli.commands.command_session import add_cluster_options, command_session
 from cutheal.harness.cli.commands.demo_scenario import (
     AGENTS,
@@ -22,11 +21,12 @@ from cutheal.harness.cli.commands.demo_scenario import (
 from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic, print_result
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.machine.launcher.signal_wakeup import wait_for_signal
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
-from cutheal.harness.nodecore_program.variants import DOCUMENTED, nodecore_variant
+from cutheal.harness.nodecore_program.variants import DOCUMENTED
+from cutheal.harness.resolver.clusters import resolve
+from cutheal.output.differences import describe_differences
 
 PHASE_TITLES = {
     STEADY_PHASE: "1. Before the partition",
@@ -69,7 +69,7 @@ def run(arguments: argparse.Namespace) -> int:
     verify_by = arguments.verify_by
     config = {} if verify_by == DEFAULT_VERIFY_BY else {"verify_by": verify_by}
     with command_session(arguments) as session, ExitStack() as stack:
-        spec = ClusterSpec(nodes=3, config=config, variant=nodecore_variant(DOCUMENTED, cp=False))
+        spec = resolve(nodes=3, config=config, profile=DOCUMENTED)
         cluster = session.cluster(spec, owner="cutheal demo")
         if not arguments.json:
             _print_introduction(session, cluster, verify_by)

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import msgspec
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.cli.commands import explore_result
 from cutheal.harness.cli.commands.machines import MachineResult, PeerChannel, search_on
 from cutheal.harness.cli.commands.output import (
@@ -34,6 +33,7 @@ from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.run_throttle import MAX_WORKERS_PER_CORE
 from cutheal.harness.search.set_aside import set_aside_lines
 from cutheal.harness.search.time_limits import DEFAULT_BUDGET_REAL_S, TimeLimits
+from cutheal.output.excerpt import pluralize
 
 
 def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:

@@ -7,7 +7,6 @@ from typing import Any
 
 import msgspec
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.cluster.reuse.age import ClusterAge
 from cutheal.harness.faults.catalog import AtLogLine, KillNode
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
@@ -17,6 +16,7 @@ from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.failure_search import FailureSearch
 from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.set_aside import Cause, set_aside_lines
+from cutheal.output.excerpt import pluralize
 
 Document = dict[str, Any]
 

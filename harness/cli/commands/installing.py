@@ -18,11 +18,11 @@ from time import monotonic
 from typing import Any
 from urllib.error import HTTPError
 
-from cutheal.atomic_write import replacing
-from cutheal.errors import CuthealError
+from cutheal.files.atomic_write import replacing
 from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic, print_result
 from cutheal.harness.machine.builds import ABORT_SIGNALS
 from cutheal.harness.machine.loopback import exempt_loopback_from_proxy
+from cutheal.outcomes.errors import CuthealError
 
 READ_TIMEOUT_S = 30.0
 """The timeout of each read. A download as a whole has no deadline."""

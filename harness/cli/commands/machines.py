@@ -25,8 +25,8 @@ import execnet
 import msgspec
 from msgspec.structs import replace
 
-from cutheal.bundle_files import pack_bundle, unpack_bundle
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
+from cutheal.files.bundle_files import pack_bundle, unpack_bundle
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.search.replay_case import SCHEDULE_FILE, ReplayCase
 from cutheal.harness.search.run_protocol import DEFAULT_BUNDLES_DIR, RunReport

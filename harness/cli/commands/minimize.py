@@ -10,9 +10,9 @@ from shlex import quote
 
 from msgspec.structs import replace
 
-from cutheal.bundle_files import MINIMIZE_RUNS, is_own_file
-from cutheal.clock import monotonic
-from cutheal.excerpt import pluralize
+from cutheal.execution.clock import monotonic
+from cutheal.files.bundle_files import MINIMIZE_RUNS, is_own_file
+from cutheal.files.own_files import numbered
 from cutheal.harness.cli.commands import output
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cli.commands.recorded_test import prepare_to_run
@@ -32,7 +32,7 @@ from cutheal.harness.search.replay_case import InvalidBundle, ReplayCase
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.schedule_shrinker import count_faults
 from cutheal.harness.search.shrink_oracle import ACCEPTABLE_RATE, ShrinkOracle
-from cutheal.own_files import numbered
+from cutheal.output.excerpt import pluralize
 
 DEFAULT_BUDGET_REAL_S = 600.0
 DEFAULT_FINAL_RUNS = 10

@@ -11,8 +11,8 @@ from enum import IntEnum
 from functools import partial
 from typing import Any, Self
 
-from cutheal.masking import masked, masked_data
-from cutheal.workflow_commands import escape_json, escape_on_github
+from cutheal.output.masking import masked, masked_data
+from cutheal.output.workflow_commands import escape_json, escape_on_github
 
 
 class ExitCode(IntEnum):

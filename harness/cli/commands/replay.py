@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from cutheal.bundle_files import REPLAYS
+from cutheal.files.bundle_files import REPLAYS
 from cutheal.harness.cli.commands.output import ExitCode, add_integer_option, add_json, print_result
 from cutheal.harness.cli.commands.recorded_test import prepare_to_run
 from cutheal.harness.cli.commands.search_arguments import (

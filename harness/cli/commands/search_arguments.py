@@ -3,7 +3,7 @@
 import argparse
 from pathlib import Path
 
-from cutheal.durations import duration_in_seconds
+from cutheal.execution.durations import duration_in_seconds
 from cutheal.harness.cli.commands.output import parse_integer
 
 DEFAULT_WORKERS = 4

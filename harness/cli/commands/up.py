@@ -10,6 +10,7 @@ import sys
 import warnings
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -20,28 +21,20 @@ from cutheal.harness.cli.commands.output import ExitCode, add_integer_option, pr
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.snapshot import describe_versions, versions_run
-from cutheal.harness.cluster.spec import (
-    NETNS_NODES_MAX,
-    NODES_MAX,
-    TIME_SCALE_DEFAULT,
-    ClusterSpec,
-    spec_of_system,
-)
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.interactive.control_api import serve_control_api
 from cutheal.harness.interactive.recorded_session import ClusterSetup
 from cutheal.harness.machine.launcher.signal_wakeup import wait_for_signal
-from cutheal.harness.nodecore_program.keywords import with_variant
-from cutheal.harness.nodecore_program.program import Nodecore, runs_raft
-from cutheal.harness.programs import program_named
+from cutheal.harness.nodecore_program.program import runs_raft
+from cutheal.harness.plan.cluster_plan import ClusterPlan
 from cutheal.harness.programs.compose import Compose
-from cutheal.harness.programs.protocol import BadSpec, Capability, Program, ProgramError, require, uses_netns
-from cutheal.harness.programs.system import System, namespace_problem_of, parts_of
+from cutheal.harness.programs.protocol import BadSpec, Capability, ProgramError, require
+from cutheal.harness.resolver.clusters import Description, prepare_systems, resolve, with_defaults
+from cutheal.harness.resolver.named import description_named
+from cutheal.harness.resolver.settings import NETNS_NODES_MAX, NODES_DEFAULT, NODES_MAX, TIME_SCALE_DEFAULT
 
 if TYPE_CHECKING:
     from cutheal.systems import ReadyMade
-
-NODES_DEFAULT = 3
 
 AGENTS_MAX = 1000
 """There is a limit because each agent is a process."""
@@ -102,14 +95,14 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
 
 def _run(arguments: argparse.Namespace) -> int:
     """Run a cluster until SIGINT or SIGTERM, which are the normal way to stop it."""
-    spec = _spec(arguments)
-    if problem := namespace_problem_of(spec.program):
+    plan = _plan(arguments)
+    if problem := plan.namespace_problem:
         print_diagnostic(f"using proxy mode, as network namespaces are unavailable: {problem}")
     for stop_signal in (signal.SIGINT, signal.SIGTERM):  # A shell starts background jobs with SIGINT ignored.
         signal.signal(stop_signal, signal.default_int_handler)
     with command_session(arguments) as session:
-        cluster = session.cluster(spec, owner="cutheal up", on_progress=print_diagnostic)
-        setup = _cluster_setup(arguments, spec, cluster)
+        cluster = session.cluster(plan, owner="cutheal up", on_progress=print_diagnostic)
+        setup = _cluster_setup(arguments, plan, cluster)
         for name, services in setup.agents.items():
             cluster.agent(name, services)
         with suppress(KeyboardInterrupt), serve_control_api(cluster, setup) as (console, control_url):
@@ -118,7 +111,7 @@ def _run(arguments: argparse.Namespace) -> int:
                 print(json.dumps(_json_summary(session, cluster, control_url)), flush=True)
             else:
                 lines = _address_lines(session, cluster)
-                lines += _usage_lines(spec, cluster, control_url, has_prompt=has_prompt)
+                lines += _usage_lines(plan, cluster, control_url, has_prompt=has_prompt)
                 print("\n".join(lines), flush=True)
             if has_prompt:
                 dependencies.require("prompt-toolkit")
@@ -132,17 +125,17 @@ def _run(arguments: argparse.Namespace) -> int:
     return ExitCode.OK
 
 
-def _spec(arguments: argparse.Namespace) -> ClusterSpec:
+def _plan(arguments: argparse.Namespace) -> ClusterPlan:
     arguments.system = _system_named(arguments.files)
     if arguments.system is None:
         if arguments.server_version is not None:
             raise BadSpec("--version needs a ready-made system, as in `cutheal up postgres --version 16`")
-        return _compose_spec(arguments) if arguments.files else _program_spec(arguments)
+        return _compose_plan(arguments) if arguments.files else _program_plan(arguments)
     if arguments.program or arguments.agents or arguments.cp:
         raise BadSpec("a ready-made system cannot be used with --program, --agents or --cp")
     system = arguments.system(**_system_keywords(arguments))
     system.prepare(print_diagnostic)
-    return spec_of_system({"": system}, speed=arguments.speed, disk=arguments.disk)
+    return resolve(program=system, speed=arguments.speed, disk=arguments.disk)
 
 
 def _system_keywords(arguments: argparse.Namespace) -> dict[str, object]:
@@ -165,66 +158,64 @@ def _system_named(files: Sequence[str]) -> "type[ReadyMade] | None":
     raise BadSpec(f"there is no file or system {files[0]!r}; the systems are {', '.join(BY_NAME)}")
 
 
-def _compose_spec(arguments: argparse.Namespace) -> ClusterSpec:
+def _compose_plan(arguments: argparse.Namespace) -> ClusterPlan:
     if arguments.program or arguments.agents or arguments.cp:
         raise BadSpec(
             "a Compose file defines all nodes, so it cannot be used with --program, --agents or --cp"
         )
     with warnings.catch_warnings(record=True) as caught_warnings:
         warnings.simplefilter("always")
-        spec = spec_of_system(Compose(*arguments.files), speed=arguments.speed, disk=arguments.disk)
+        plan = resolve(nodes=Compose(*arguments.files), speed=arguments.speed, disk=arguments.disk)
     for warning in caught_warnings:
         print_diagnostic(str(warning.message))
-    return spec
+    return plan
 
 
-def _program_spec(arguments: argparse.Namespace) -> ClusterSpec:
-    program = _load_program(arguments)
+def _program_plan(arguments: argparse.Namespace) -> ClusterPlan:
+    keywords = {"cp": arguments.cp, "speed": arguments.speed, "disk": arguments.disk}
+    named = partial(_load_description, arguments.program) if arguments.program else None
+    given = with_defaults(keywords, nodes=arguments.nodes, description=named)
     try:
-        keywords = {"cp": arguments.cp, "speed": arguments.speed, "disk": arguments.disk}
-        if isinstance(program, System):
-            return spec_of_system(**with_variant({"nodes": program.described, **keywords}))
-        nodes = NODES_DEFAULT if arguments.nodes is None else arguments.nodes
-        return ClusterSpec(**with_variant({"nodes": nodes, "program": program, **keywords}))
+        plan = resolve(**given)
     except BadSpec as error:
         # The message names the Python argument, but the user typed the option.
         message = str(error).replace("cp=True", "--cp").replace("disk=True", "--disk")
         raise BadSpec(message) from error
+    if arguments.agents:
+        require(plan, Capability.SERVICES, f"--agents {arguments.agents}")
+    return plan
 
 
-def _load_program(arguments: argparse.Namespace) -> Program:
-    if arguments.program is None:
-        return Nodecore()
+def _load_description(name: str) -> Description:
     try:
-        program = program_named(arguments.program, print_diagnostic)
+        description = description_named(name)
+        prepare_systems(description, print_diagnostic)
     except ProgramError as error:
         raise BadSpec(f"--program: {error}") from error
-    if arguments.agents:
-        require(program, Capability.SERVICES, f"--agents {arguments.agents}")
-    return program
+    return description
 
 
-def _cluster_setup(arguments: argparse.Namespace, spec: ClusterSpec, cluster: Cluster) -> ClusterSetup:
+def _cluster_setup(arguments: argparse.Namespace, plan: ClusterPlan, cluster: Cluster) -> ClusterSetup:
     """Return what a saved test needs in order to start the same cluster."""
     command_line = ["cutheal up", *arguments.files]
     if arguments.server_version:
         command_line += ["--version", shlex.quote(arguments.server_version)]
     if arguments.program:
         command_line += ["--program", arguments.program]
-    time_scale = spec.time_scale or arguments.time_scale
+    time_scale = plan.time_scale or arguments.time_scale
     return ClusterSetup(
-        mark_arguments=_mark_arguments(arguments, spec),
+        mark_arguments=_mark_arguments(arguments, plan),
         program=f"cutheal.systems:{arguments.system.__name__}" if arguments.system else arguments.program,
         nodes=[node.name for node in cluster.nodes],
         agents={f"C{number}": SERVICES for number in range(1, arguments.agents + 1)},
-        netns=uses_netns(spec.program),
+        netns=plan.netns,
         has_disks=arguments.disk,
-        time_scale=1 / spec.speed if spec.speed else time_scale,
+        time_scale=1 / plan.speed if plan.speed else time_scale,
         command_line=" ".join(command_line),
     )
 
 
-def _mark_arguments(arguments: argparse.Namespace, spec: ClusterSpec) -> dict[str, str]:
+def _mark_arguments(arguments: argparse.Namespace, plan: ClusterPlan) -> dict[str, str]:
     """Translate the options into the arguments of `pytest.mark.cluster`, each as Python source code."""
     mark_arguments = {}
     if arguments.system:
@@ -234,18 +225,18 @@ def _mark_arguments(arguments: argparse.Namespace, spec: ClusterSpec) -> dict[st
         mark_arguments["program"] = f"{arguments.system.__name__}({keywords})"
     elif arguments.files:
         mark_arguments["nodes"] = f"Compose({', '.join(map(repr, arguments.files))})"
-    elif not isinstance(spec.program, System):
-        mark_arguments["nodes"] = str(spec.nodes)
+    elif plan.template:
+        mark_arguments["nodes"] = str(len(plan.nodes))
     if arguments.cp:
         mark_arguments["cp"] = "True"
     if arguments.disk:
         mark_arguments["disk"] = "True"
     if arguments.program:
-        is_mapping = isinstance(spec.program, System) and "" not in spec.program.parts
+        is_mapping = plan.template is None and "" not in plan.parts
         mark_arguments["nodes" if is_mapping else "program"] = arguments.program.rpartition(":")[2]
     if arguments.speed:
         mark_arguments["speed"] = f"{arguments.speed:g}"
-    elif arguments.time_scale != TIME_SCALE_DEFAULT and spec.time_scale is None:
+    elif arguments.time_scale != TIME_SCALE_DEFAULT and plan.time_scale is None:
         mark_arguments["time_scale"] = f"{arguments.time_scale:g}"
     return mark_arguments
 
@@ -281,7 +272,7 @@ def _json_summary(session: Session, cluster: Cluster, control_url: str) -> dict[
     systems = [
         {"key": key, "url": cluster[key].url, "addresses": list(map(str, cluster[key].addresses))}
         | _primary_of(cluster, key)
-        for key in parts_of(cluster.program)
+        for key in cluster.parts.deployment.systems
     ]
     return summary | {"systems": systems} if systems else summary
 
@@ -294,9 +285,9 @@ def _primary_of(cluster: Cluster, key: str) -> dict[str, str]:
 
 def _address_lines(session: Session, cluster: Cluster) -> list[str]:
     """Return a line for each node, for each agent, and for the proxy."""
-    uses_proxy = not uses_netns(cluster.program)
+    uses_proxy = not cluster.links.uses_namespaces
     # A whole system, or a program in a namespace, may speak any protocol.
-    scheme = "http://" if uses_proxy and not parts_of(cluster.program) else ""
+    scheme = "http://" if uses_proxy and not cluster.parts.deployment.systems else ""
     lines = []
     for node in cluster.nodes:
         raft = f"  raft {node.plan.ports[Channel.RAFT]}" if runs_raft(node.plan) else ""
@@ -304,7 +295,7 @@ def _address_lines(session: Session, cluster: Cluster) -> list[str]:
     lines += [f"{agent.name}  {agent.instance}  pid {agent.pid}" for agent in cluster.agents]
     if versions := describe_versions({node.name: versions_run(node) for node in cluster.nodes}):
         lines.append(f"versions  {versions}")
-    for key in parts_of(cluster.program):
+    for key in cluster.parts.deployment.systems:
         addresses = {"url": cluster[key].url, **_primary_of(cluster, key)}
         lines += [f"{name}{key and f' of {key}'}  {value}" for name, value in addresses.items()]
     if uses_proxy:
@@ -312,14 +303,14 @@ def _address_lines(session: Session, cluster: Cluster) -> list[str]:
     return lines
 
 
-def _usage_lines(spec: ClusterSpec, cluster: Cluster, control_url: str, *, has_prompt: bool) -> list[str]:
+def _usage_lines(plan: ClusterPlan, cluster: Cluster, control_url: str, *, has_prompt: bool) -> list[str]:
     """Return the lines that tell the user what to do next."""
     node_url = f"http://{cluster.nodes[0].address}"
     lines = []
     if runs_raft(cluster.nodes[0].plan):
         register_url = f"{node_url}/nacos/v1/ns/instance?serviceName=orders&ip=127.0.0.1&port=8080"
         lines.append(f"try: curl -X POST '{register_url}&ephemeral=false'; curl '{node_url}/cutheal/raft'")
-    elif Capability.SERVICES in spec.program.capabilities:
+    elif Capability.SERVICES in plan.capabilities:
         lines.append(f"try: curl '{node_url}/nacos/v1/ns/instance/list?serviceName={SERVICES[0]}'")
     lines.append(f"control  {control_url}  (open it in a browser for the web UI)")
     if has_prompt:

@@ -5,14 +5,14 @@ The check's clients use only their own keys, so its history cannot show those.
 
 from collections.abc import Sequence
 
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt
 from cutheal.harness.cluster.checks.replica_reads import POLL_REAL_S
 from cutheal.harness.cluster.checks.replicas import poll_until
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.waiting.convergence import data_disagreements
 from cutheal.harness.programs.protocol import Capability
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt
 
 
 class EarlierDifferences:
@@ -23,7 +23,7 @@ class EarlierDifferences:
         self._nodes = [
             node
             for node in nodes
-            if node.lifecycle.is_users and Capability.CONVERGENCE in node.program.capabilities
+            if node.state.spec.is_users and Capability.CONVERGENCE in node.program.capabilities
         ]
         self._lines = self._present_lines()
 

@@ -4,8 +4,9 @@ from collections.abc import Sequence
 from functools import partial
 from itertools import cycle
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.checkers.model_registry import EVENTUAL
+from cutheal.harness.cluster.check_log import Checks
 from cutheal.harness.cluster.checks import check_plan
 from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
 from cutheal.harness.cluster.checks.store_choice import StoreArguments, choose_store
@@ -27,7 +28,7 @@ def prepare_check(
 ) -> CheckedWorkload:
     """Return a block that has not been entered yet."""
     model, choice = arguments.model, choose_store(parts.deployment, arguments)
-    parts.checked_at = monotonic()
+    parts.features[Checks].latest_began = monotonic()
     workload = check_plan.plan_for(model, choice.functions, plan, len(choice.nodes), parts.keys.used)
     if choice.is_log and plan is None:
         workload = check_plan.for_a_log(workload)

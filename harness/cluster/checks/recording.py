@@ -11,7 +11,7 @@ from typing import Self
 
 import msgspec
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.checkers.history import (
     DATA_LOSS,
     FAULT,
@@ -24,6 +24,7 @@ from cutheal.harness.checkers.history import (
 )
 from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.checkers.promises import DataLoss, Promises
+from cutheal.harness.cluster.check_log import Histories
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.cluster.parts import ClusterParts
@@ -54,8 +55,9 @@ class Recording:
         self.path = _unused_path(cluster.deployment.directory, f"history-{model}" if model else "history")
         """The history file. Its name includes the model, so that the report can check it the same way."""
         self._began = monotonic()
-        cluster.histories.append(self.path)
-        cluster.history_periods[self.path] = (self._began, inf)
+        self._histories = cluster.features[Histories]
+        self._histories.paths.append(self.path)
+        self._histories.periods[self.path] = (self._began, inf)
         self._cluster = cluster
         self._fault_numbers = count(1)
         self._downtimes: dict[str, tuple[int, str]] = {}
@@ -83,12 +85,12 @@ class Recording:
             node.watchers.remove(self._on_state_change)
             node.lifecycle.reset_watchers.remove(self._on_reset)
         self.writer.close()
-        self._cluster.history_periods[self.path] = (self._began, monotonic())
+        self._histories.periods[self.path] = (self._began, monotonic())
 
     def _discard(self) -> None:
         """Delete the history of a recording that has ended."""
-        self._cluster.histories.remove(self.path)
-        del self._cluster.history_periods[self.path]
+        self._histories.paths.remove(self.path)
+        del self._histories.periods[self.path]
         self.path.unlink()
 
     def history(self) -> History:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import closing, suppress
 from typing import Any, cast
 
-from cutheal.clock import Pace
+from cutheal.execution.clock import Pace
 from cutheal.harness.checkers import Conclusion, Inconclusive, Value, Verdict, check_deletes
 from cutheal.harness.checkers.eventual.checker import check_eventual, legal_values_by_key
 from cutheal.harness.checkers.grouping import successful
@@ -14,7 +14,7 @@ from cutheal.harness.cluster.checks.replicas import Replicas, poll_until, why_no
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.workload.workload import Indeterminate, Refused, WorkloadStuck
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

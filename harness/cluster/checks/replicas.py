@@ -1,4 +1,4 @@
-"""Finds the nodes of a replicated store, and sends operations to each through a client of its own."""
+"""Sends operations to each node of a replicated store through a client of its own."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -13,15 +13,13 @@ from cutheal.harness.checkers.history import Call, HistoryWriter, Json, Kind
 from cutheal.harness.checkers.operation import FINAL_READ_PREFIX, SCRIPTED_PREFIX, Value, frozen
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.faults.facts import FaultKind
 from cutheal.harness.machine.waits.interruption import CallBlocked
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.machine.waits.watchdog import TimedCalls
-from cutheal.harness.programs.protocol import Capability, has_port
 from cutheal.harness.workload.clients import FunctionClient
 from cutheal.harness.workload.workload import STOP_TIMEOUT_REAL_S, WorkloadStuck, perform
-from cutheal.stacks import describe_blocked
+from cutheal.output.stacks import describe_blocked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -32,29 +30,6 @@ CONFIRMING_READS = 3
 
 Shown = dict[str, dict[str, Value]]
 """For each key, what each node has returned. A node that did not respond is missing."""
-
-
-def peers_of(roster: Roster, nodes: Collection[Node]) -> list[Node]:
-    """Return some nodes together with all that run the same program, or serve the same system's clients."""
-    groups = {node.state.group for node in nodes}
-    systems = [part.key for node in nodes if (part := node.state.part) and part.serves_clients(node.name)]
-    served = roster.nodes_for_clients(systems)
-    return [node for node in roster.nodes if node.state.group in groups or node in served]
-
-
-def nodes_of_store(roster: Roster, writers: Collection[Node]) -> list[Node]:
-    """Return the nodes that replicate what these take. A primary and its replicas may run two programs."""
-    peers = peers_of(roster, writers)
-    if any(node.state.part for node in writers):
-        return peers
-
-    def is_replica(node: Node) -> bool:
-        # Another server without `data=` counts as a replica only if just one node runs the writers' program,
-        # as a primary does. Otherwise it is more likely an application or a router.
-        has_data = Capability.CONVERGENCE in node.program.capabilities
-        return not node.state.part and (has_data or (len(peers) == 1 and has_port(node.program)))
-
-    return [node for node in roster.nodes if node in peers or is_replica(node)]
 
 
 def why_not_whole(cluster: ClusterParts, nodes: Iterable[Node]) -> str | None:

@@ -25,26 +25,24 @@ a connection, functions for some models, and perhaps a `ReplicatedStore`. nodeco
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
-from cutheal.coroutines import resolve_awaitable
-from cutheal.excerpt import join_words
+from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.checkers.model_registry import EVENTUAL
 from cutheal.harness.checkers.promises import Promises
-from cutheal.harness.cluster.checks.replicas import nodes_of_store
-from cutheal.harness.cluster.nodes.environment import is_ready_made
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.systems.failover import several_systems
+from cutheal.harness.plan.group import Part
+from cutheal.harness.plan.replicas import guess_replicas
 from cutheal.harness.programs.distributed import Clients, NotInstalled
-from cutheal.harness.programs.part import Part
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import Unsupported
 from cutheal.harness.programs.replicated_store import FUNCTIONS, ReplicatedStore
-from cutheal.harness.programs.variant import variant_of
 from cutheal.harness.workload.clients import FunctionClient, Functions, Store
+from cutheal.output.excerpt import join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -61,6 +59,7 @@ class StoreArguments(NamedTuple):
     nodes: Sequence[Node | str]
     connect: Connect | None
     functions: Functions
+    replicas: Sequence[Node | str] = ()
     is_replication: bool = False
 
     @property
@@ -83,6 +82,7 @@ class StoreChoice:
         uses_declared_client: Whether the test has replaced neither the connection nor an operation of that.
         setup_connect: Opens the connection for `setup`, if that differs from the others.
         system_store: What the nodes' system declares about its store of keys, whichever rule has applied.
+        named_replicas: The nodes that the test has named with `replicas=`.
     """
 
     nodes: list[Node]
@@ -94,6 +94,7 @@ class StoreChoice:
     uses_declared_client: bool = False
     setup_connect: Connect | None = None
     system_store: ReplicatedStore | None = None
+    named_replicas: tuple[str, ...] = ()
 
     @property
     def guaranteed(self) -> list[str]:
@@ -118,9 +119,14 @@ class StoreChoice:
 
     def replicas(self, roster: Roster) -> list[Node]:
         """Return all nodes that hold the store's data at present."""
+        if self.named_replicas:
+            return roster.nodes_named(self.named_replicas)
         if self.declared and (part := self.nodes[0].state.part):
             return _data_nodes(roster, part, self.declared)
-        return nodes_of_store(roster, self.nodes)
+        guess = guess_replicas(roster.plan, [node.name for node in self.nodes])
+        if guess.is_uncertain:
+            roster.replica_guess = f"replicas: {', '.join(guess.names)} (guessed; name them with replicas=)"
+        return roster.nodes_named(guess.names)
 
     def promises(self, roster: Roster, conflicts: str | None, durable: bool | None) -> Promises:
         """Return the promises of the store, with defaults for those that the test has left out."""
@@ -139,7 +145,7 @@ class StoreChoice:
         client_type: type[FunctionClient] = FunctionClient,
     ) -> Callable[[Node], FunctionClient]:
         """Return a function that creates a client for a node."""
-        errors = (*cluster.deployment.spec.program.no_answer, *no_answer)
+        errors = (*cluster.deployment.plan.no_answer, *no_answer)
         names_by_address = {
             address: node.name
             for node in cluster.nodes
@@ -157,18 +163,32 @@ class StoreChoice:
 
 def choose_store(roster: Roster, arguments: StoreArguments) -> StoreChoice:
     """Combine the test's arguments with what its nodes offer, by the table at the top of this module."""
+    roster.replica_guess = None
+    replicas = roster.with_systems_expanded(as_list(arguments.replicas))
+    names = tuple(dict.fromkeys(roster.node(replica).name for replica in replicas))
+    if not names:
+        return _apply_rules(roster, arguments)
+    if arguments.model != EVENTUAL:
+        raise ValueError(f'cluster.check: replicas= needs the model "eventual", got {arguments.model!r}')
+    choice = _apply_rules(roster, arguments._replace(nodes=arguments.nodes or arguments.replicas))
+    if others := [node.name for node in choice.nodes if node.name not in names]:
+        raise ValueError(f"nodes: expected some of the replicas {join_words(names)}, got {others[0]!r}")
+    return replace(choice, named_replicas=names)
+
+
+def _apply_rules(roster: Roster, arguments: StoreArguments) -> StoreChoice:
     model, connect, given = arguments.model, arguments.connect, arguments.all_functions
     named = _named_nodes(roster, arguments)
     targets = roster.nodes_for_clients(named or list(roster.systems)) or list(roster.nodes)
     part = _system_of(roster, targets, has_test_functions=bool(given))
     clients = _clients_of(part, arguments) if part else None
-    program_connect = connect or roster.spec.program.connect
+    program_connect = connect or roster.plan.connect
 
     if model == EVENTUAL and part and clients and clients.replicated:  # Rule 1
         arguments = _with_clients_of_subclass(part, clients, arguments)
         return _declared_choice(roster, part, clients, named, arguments)
 
-    own_store = roster.spec.variant.store or variant_of(targets[0].program).store
+    own_store = roster.plan.group_of(targets[0].name).store
     if model == EVENTUAL and own_store and not given:  # Rule 2
         return StoreChoice(targets, program_connect, own_store.functions, is_durable=own_store.durable)
 
@@ -196,10 +216,14 @@ def choose_store(roster: Roster, arguments: StoreArguments) -> StoreChoice:
     raise Unsupported(reason, call=f"cluster.check({model!r})")
 
 
+def as_list(nodes: Sequence[Node | str] | Node | None) -> list[Node | str]:
+    """Return `nodes=` or `replicas=` as a list, also if the test has passed a single one."""
+    return list(filter(None, [nodes] if isinstance(nodes, str | Node) else nodes or ()))
+
+
 def _named_nodes(roster: Roster, arguments: StoreArguments) -> list[Node | str]:
     """Return `nodes=` as a list. Raises Unsupported if it is needed to choose one of several systems."""
-    nodes, keys = arguments.nodes, list(roster.systems)
-    named: list[Node | str] = list(filter(None, [nodes] if isinstance(nodes, str | Node) else nodes or ()))
+    named, keys = as_list(arguments.nodes), list(roster.systems)
     if named or len(keys) < 2:
         return named
     if arguments.is_replication:
@@ -211,9 +235,9 @@ def _named_nodes(roster: Roster, arguments: StoreArguments) -> list[Node | str]:
 def _system_of(roster: Roster, nodes: Sequence[Node], *, has_test_functions: bool) -> Part | None:
     """Return the one system to which some nodes belong, if there is one."""
     first, *others = {node.state.part for node in nodes}
-    if first is None and not has_test_functions and roster.spec.variant.election:
+    if first is None and not has_test_functions and nodes[0].state.spec.variant.election:
         # nodecore with Raft is a program, but also offers itself as a system, which has clients.
-        return next(iter(roster.systems_of_one_program().values()), None)
+        return roster.plan.implied_part()
     return None if others else first
 
 
@@ -238,7 +262,7 @@ def _with_clients_of_subclass(part: Part, clients: Clients, arguments: StoreArgu
     test's, because the inherited ones may need another kind.
     """
     declared = clients.replicated
-    if not (is_ready_made(part.system) and declared and _is_built_in(declared.functions["read"])):
+    if not (part.is_ready_made and declared and _is_built_in(declared.functions["read"])):
         return arguments
     if EVENTUAL in clients.store and not arguments.store:
         arguments = arguments._replace(store=clients.store)
@@ -267,7 +291,7 @@ def _declared_choice(
     needs_routing = given and part.has_leader_per_key
     usual_connect = clients.connect if needs_routing else declared.connect or clients.connect
     # The test's setup may be a migration, for which the store's connection has too short a timeout.
-    needs_patience = "setup" in given and all(part.serves_clients(node.name) for node in writers)
+    needs_patience = "setup" in given and all(node.name in part.writers for node in writers)
     return StoreChoice(
         writers,
         connect or usual_connect,
@@ -282,5 +306,5 @@ def _declared_choice(
 
 def _data_nodes(roster: Roster, part: Part, declared: ReplicatedStore) -> list[Node]:
     """Return the nodes of a system without its helpers, such as sentinels and routers."""
-    holds_data = declared.holds_data or part.serves_clients
+    holds_data = declared.holds_data or part.writers.__contains__
     return [node for node in roster.nodes_of(part) if holds_data(node.name)]

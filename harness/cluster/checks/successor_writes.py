@@ -6,6 +6,7 @@ from typing import NamedTuple
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.operation import Outcome, of_clients
 from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.systems.failover_audit import Failovers
 
 
 class _LeaderChange(NamedTuple):
@@ -38,7 +39,7 @@ def unchecked_successor(
 
 def _changes(cluster: ClusterParts, history: History, since: float) -> Iterator[_LeaderChange]:
     """Yield the changes since a time. An election is dated by the last fault of the old leader."""
-    seen = [(failover.ended, failover.old, failover.new) for failover in cluster.failovers]
+    seen = [(failover.ended, failover.old, failover.new) for failover in cluster.features[Failovers].past]
     leaders: dict[object, str] = {}
     # A sighting says which node was seen to lead a group or a key. The first one of each is no change.
     for at, leader, group, key in cluster.leaders.sightings:

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from graphlib import TopologicalSorter
 from typing import TypeVar
 
-from cutheal.ctrl_c import interrupt_deferred
+from cutheal.execution.ctrl_c import interrupt_deferred
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.parts import ClusterParts
@@ -13,7 +13,8 @@ from cutheal.harness.cluster.systems.failover import step_timeout_s
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.cause import maintenance
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.programs.protocol import Capability, Program, Unsupported, require
+from cutheal.harness.plan.node_spec import NodeSpec
+from cutheal.harness.programs.protocol import Capability, Unsupported, require
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -22,13 +23,13 @@ T = TypeVar("T")
 
 def require_own_disks(cluster: ClusterParts, call: str) -> None:
     """Raise Unsupported unless each node can be restarted, and has all of its volumes on its own disk."""
-    if not cluster.deployment.spec.disk:
+    if not cluster.deployment.plan.disk:
         raise Unsupported("this cluster has no disks; create it with disk=True", call=call)
     for node in cluster.nodes:
         node.injector.disk()
         require(node.program, Capability.KILL, call)
         require(node.program, Capability.RESTART, call)
-        if getattr(getattr(node.program, "runs", None), "shares_volumes", False):
+        if (container := node.state.spec.container) and container.shares_volumes:
             raise Unsupported(
                 f"{node.name} shares a volume with other nodes, which is on no simulated disk and could not "
                 "go back in time; give each node its own volumes",
@@ -59,8 +60,8 @@ def kill_all(cluster: ClusterParts, *, reports_crashes: bool = True) -> None:
             pass
 
 
-def start_all(cluster: ClusterParts, programs: Mapping[str, Program]) -> None:
-    """Start all nodes with these programs. Only a node that depends on others waits until those are ready."""
+def start_all(cluster: ClusterParts, specs: Mapping[str, NodeSpec] | None = None) -> None:
+    """Start all nodes, with other programs if given. Only one that depends on others waits for them."""
     awaited = _awaited_nodes(cluster)
     within_s = step_timeout_s(cluster)
     unformed = list(cluster.deployment.systems.values())
@@ -72,7 +73,7 @@ def start_all(cluster: ClusterParts, programs: Mapping[str, Program]) -> None:
                 _wait_for(cluster, other, node, within_s)
         while unformed and node.state.part is None:
             cluster.waits.wait_started(unformed.pop(), within_s)
-        node.lifecycle.start(programs[node.name])
+        node.lifecycle.start(specs[node.name] if specs else node.state.spec)
         node.lifecycle.crashes.restored_process = node.process
 
 
@@ -93,14 +94,16 @@ def _awaited_nodes(cluster: ClusterParts) -> dict[Node, list[Node]]:
     The nodes of one system or one program may need each other to get ready. Even a node that has founded its
     cluster alone needs a quorum when it starts again.
     """
-    needs = {step.names[0]: step.needs_ready for step in cluster.deployment.start_plan if not step.is_forming}
+    needs = {
+        step.names[0]: step.needs_ready for step in cluster.deployment.plan.start_steps if not step.is_forming
+    }
     return {
         node: [
             other
             for other in cluster.nodes
             if other.name in needs.get(node.name, ())
             and node.state.part is None
-            and other.state.group != node.state.group
+            and other.state.spec.family != node.state.spec.family
         ]
         for node in cluster.nodes
     }

@@ -63,7 +63,7 @@ class Phases:
         nodes: Sequence[NodeState],
         sightings: Sequence[Sighting],
     ) -> None:
-        self._groups = {node.name: node.group for node in nodes}
+        self._groups = {node.name: node.spec.family for node in nodes}
         events = [Phase(since)]
         events += [phase for fault in faults for phase in _phases_of_fault(fault, since)]
         events += [phase for node in nodes for phase in _phases_of_node(node, since)]

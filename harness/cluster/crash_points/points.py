@@ -5,6 +5,8 @@ from typing import NoReturn, Self
 
 from cutheal.harness.cluster.crash_points.point import CrashPoint
 from cutheal.harness.cluster.crash_points.run import CrashPointRun
+from cutheal.harness.cluster.crash_points.selection import PointSelection
+from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.progress import Progress
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -50,3 +52,9 @@ class CrashPoints:
     def __length_hint__(self) -> NoReturn:
         # `list` and `sorted` call this. They would pass all points before the test has looked at any.
         raise RuntimeError("the nodes are at a crash point only during its turn; use `for point in points:`")
+
+
+def crash_points_of(cluster: ClusterParts, selection: PointSelection, *, power_loss: bool) -> CrashPoints:
+    """Implement `Cluster.crash_points`."""
+    run = CrashPointRun(cluster, selection, power_loss=power_loss)
+    return CrashPoints(run, cluster.nodes[0].state.on_progress)

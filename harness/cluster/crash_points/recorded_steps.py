@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby, islice
 from typing import NamedTuple
 
-from cutheal.excerpt import printable
 from cutheal.harness.cluster.crash_points.phases import Phases
 from cutheal.harness.machine.disks.recording.mapped_files import is_rebuilt
 from cutheal.harness.machine.disks.recording.steps import Action, Step
+from cutheal.output.excerpt import printable
 
 Period = tuple[float, float]
 """Two CLOCK_MONOTONIC times."""

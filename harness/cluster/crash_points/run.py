@@ -8,8 +8,7 @@ from enum import Enum, auto
 from pathlib import Path
 from tempfile import mkdtemp
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import join_words, pluralize
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.crash_points.node_restarts import (
     in_parallel,
     kill_all,
@@ -19,6 +18,7 @@ from cutheal.harness.cluster.crash_points.node_restarts import (
 from cutheal.harness.cluster.crash_points.phases import Phase, Phases
 from cutheal.harness.cluster.crash_points.point import CrashPoint
 from cutheal.harness.cluster.crash_points.recorded_steps import Instant, Period, RecordedSteps
+from cutheal.harness.cluster.crash_points.run_log import CrashPointRuns
 from cutheal.harness.cluster.crash_points.saved_point import SavedPoint
 from cutheal.harness.cluster.crash_points.selection import PointSelection, choose_instants
 from cutheal.harness.cluster.crash_points.turns import Turn, Turns
@@ -30,9 +30,11 @@ from cutheal.harness.cluster.systems.failover import step_timeout_s
 from cutheal.harness.faults.active import record_instant_fault
 from cutheal.harness.machine.disks.recording.control import RecordingControl, RecordingLimits
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
-from cutheal.harness.programs.protocol import Program, Unsupported
-from cutheal.masking import masked
-from cutheal.verdicts import Case
+from cutheal.harness.plan.node_spec import NodeSpec
+from cutheal.harness.programs.protocol import Unsupported
+from cutheal.outcomes.verdicts import Case
+from cutheal.output.excerpt import join_words, pluralize
+from cutheal.output.masking import masked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -83,18 +85,18 @@ class CrashPointRun:
         self._sightings: list[Sighting] = []
         self._began = self._ended = math.inf
         self._recorded: RecordedSteps | None = None
-        self._programs_before_loop: dict[str, Program] = {}
+        self._specs_before_loop: dict[str, NodeSpec] = {}
         self._mapped_file: str | None = None
         self._is_current_skipped = False
         self._reported_summary: str | None = None
-        cluster.crash_point_runs.append(self)
+        cluster.features[CrashPointRuns].runs.append(self)
         cluster.faults.untested[self] = f"{CALL} has tried no point; it needs `with` and then a `for` loop"
 
     # ---- the recording ----
 
     def start_recording(self) -> None:
         """Begin to record all disks. Raises Unsupported if their files are too large."""
-        runs = self._cluster.crash_point_runs
+        runs = self._cluster.features[CrashPointRuns].runs
         if self.stage is not Stage.NEW:
             raise RuntimeError(f"this recording has been made; call {CALL} again for another one")
         if any(run.stage is Stage.RECORDING for run in runs):
@@ -232,7 +234,7 @@ class CrashPointRun:
             self.current = None
             in_parallel(lambda node: self._disks[node].put_back(), self._nodes)
             self.discard()
-            start_all(self._cluster, self._programs_before_loop)
+            start_all(self._cluster, self._specs_before_loop)
         else:
             self.discard()
 
@@ -253,7 +255,7 @@ class CrashPointRun:
         if not self.turns.total:
             reason = f"no step of the recording belongs to part={self._selection.part}"
             self._cluster.observations.add(Case.NOT_APPLICABLE, reason)
-        self._programs_before_loop = {node.name: node.program for node in self._nodes}
+        self._specs_before_loop = {node.name: node.state.spec for node in self._nodes}
         in_parallel(lambda node: self._disks[node].keep_files(), self._nodes)
         self.stage = Stage.LOOPING
 
@@ -274,7 +276,7 @@ class CrashPointRun:
         self.tried += 1
         self._mapped_file = self._mapped_file or point.mapped_file
         record_instant_fault(f"restart from {point}", self._cluster.faults.record)
-        start_all(self._cluster, {node.name: _program_at(node, point.time) for node in self._nodes})
+        start_all(self._cluster, {node.name: _spec_at(node, point.time) for node in self._nodes})
 
     # ---- reports and cleanup ----
 
@@ -294,11 +296,12 @@ class CrashPointRun:
             )
         return "; ".join(clauses)
 
-    def add_summary(self) -> None:
-        """Observe the `summary` as a fact, unless no point has had its turn since the last one."""
+    def take_summary(self) -> str | None:
+        """Return the `summary`, unless no point has had its turn since the last one."""
         if (self.tried or self.skipped) and (summary := self.summary()) != self._reported_summary:
             self._reported_summary = summary
-            self._cluster.observations.add(Case.DETAIL, summary)
+            return summary
+        return None
 
     def abandon(self) -> None:
         """End a loop that the test has left early, so that the next test can use the cluster."""
@@ -344,9 +347,8 @@ class CrashPointRun:
                 disk.discard()
 
 
-def _program_at(node: Node, time: float) -> Program:
-    programs = [*node.lifecycle.replaced_programs, node.program]
-    return programs[bisect_left(node.state.upgrade_times, time)]
+def _spec_at(node: Node, time: float) -> NodeSpec:
+    return node.state.specs[bisect_left(node.state.upgrade_times, time)]
 
 
 def _why_no_point(recorded: RecordedSteps) -> str:

@@ -13,6 +13,7 @@ from tempfile import TemporaryDirectory
 
 import msgspec
 
+from cutheal.files.text_files import read_json_text
 from cutheal.harness.cluster.crash_points.node_restarts import (
     in_parallel,
     kill_all,
@@ -22,12 +23,11 @@ from cutheal.harness.cluster.crash_points.node_restarts import (
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.placement import Placement
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.systems.failover import step_timeout_s
 from cutheal.harness.faults.active import record_instant_fault
 from cutheal.harness.machine.disks.recording.control import RecordingControl
+from cutheal.harness.plan.cluster_plan import ClusterPlan
 from cutheal.harness.programs.protocol import Unsupported
-from cutheal.text_files import read_json_text
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -56,9 +56,9 @@ class SavedPoint(msgspec.Struct, frozen=True):
         (directory / DESCRIPTION_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(self)) + b"\n")
         _tar("--create", archive, directory, DESCRIPTION_FILE, *self.addresses)
 
-    def fits(self, spec: ClusterSpec) -> bool:
+    def fits(self, plan: ClusterPlan) -> bool:
         """Return whether a cluster has disks, and nodes with the same names."""
-        return spec.disk and set(spec.names) == set(self.addresses)
+        return plan.disk and set(plan.nodes) == set(self.addresses)
 
 
 def read_saved_point(saved: Path) -> SavedPoint:
@@ -125,7 +125,7 @@ def start_from_saved_point(cluster: ClusterParts, saved: Path, point: SavedPoint
     kill_all(cluster)
     in_parallel(load, cluster.nodes)
     record_instant_fault(f"restart from {point.description}", cluster.faults.record)
-    start_all(cluster, {node.name: node.program for node in cluster.nodes})
+    start_all(cluster)
     cluster.waits.wait_ready(within_s=step_timeout_s(cluster))
 
 

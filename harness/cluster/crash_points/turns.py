@@ -4,7 +4,7 @@ from collections import defaultdict, deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.crash_points.recorded_steps import Instant
 from cutheal.harness.machine.disks.power_states import NAMED_STATES, PowerState
 from cutheal.harness.machine.disks.recording.control import Remains

@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from math import inf
 from statistics import median_high
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.drills.calling.caller import Caller
 from cutheal.harness.cluster.drills.calling.ledger import JOB_MIN_REAL_S, Ledger
 from cutheal.harness.cluster.drills.node_errors import RestartWatch, last_error
@@ -14,7 +14,7 @@ from cutheal.harness.cluster.drills.thread_deaths import ThreadDeaths
 from cutheal.harness.cluster.drills.verdict.observations import Period, Snapshot, Surroundings
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
-from cutheal.stacks import describe_blocked
+from cutheal.output.stacks import describe_blocked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

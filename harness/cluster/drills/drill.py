@@ -8,9 +8,8 @@ from contextvars import copy_context
 from functools import partial
 from typing import TypeVar, cast
 
-from cutheal.clock import monotonic
-from cutheal.coroutines import running_loop, wait_in_thread
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import monotonic
+from cutheal.execution.coroutines import running_loop, wait_in_thread
 from cutheal.harness.checkers.history import Call, HistoryWriter, Kind
 from cutheal.harness.checkers.operation import FINAL_READ_PREFIX
 from cutheal.harness.cluster.checks.recording import Recording
@@ -20,9 +19,16 @@ from cutheal.harness.cluster.drills.calling import greenlets
 from cutheal.harness.cluster.drills.calling.caller import WORK_KEY, Caller
 from cutheal.harness.cluster.drills.calling.event_loops import plan_for_loop
 from cutheal.harness.cluster.drills.calling.ledger import Ledger
+from cutheal.harness.cluster.drills.drill_log import Drills
 from cutheal.harness.cluster.drills.examiner import Examiner, Target
 from cutheal.harness.cluster.drills.plan import CALL, DrillPlan
-from cutheal.harness.cluster.drills.results import HISTORY_NAME, DrillResult, DrillVerdict, NotRecovered
+from cutheal.harness.cluster.drills.results import (
+    HISTORY_NAME,
+    DrillRecord,
+    DrillResult,
+    DrillVerdict,
+    NotRecovered,
+)
 from cutheal.harness.cluster.drills.staging.node_target import NodeTarget, find_node
 from cutheal.harness.cluster.drills.staging.system_target import SystemTarget, check_system
 from cutheal.harness.cluster.drills.verdict.account import final_read
@@ -33,9 +39,10 @@ from cutheal.harness.cluster.systems.failover import only_system, step_timeout_s
 from cutheal.harness.faults.active import mark_block_exit
 from cutheal.harness.machine.waits.interruption import RETRY_REAL_S, InterruptibleCalls
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
-from cutheal.harness.programs.part import Part
+from cutheal.harness.plan.group import Part
 from cutheal.harness.programs.protocol import Unsupported
-from cutheal.verdicts import Case
+from cutheal.outcomes.errors import CuthealError
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -54,7 +61,9 @@ class Drill:
         parts.deployment.require(CALL)
         self._make_target: Callable[[Application], Target]
         if plan.node is None:
-            system = system or only_system(parts, "drill(...)", "to drill a single node, pass node=")
+            system = system or only_system(
+                parts.deployment.plan, "drill(...)", "to drill a single node, pass node="
+            )
             check_system(parts, system, plan.event)
             self._make_target = partial(SystemTarget, parts, system, plan)
         else:
@@ -145,9 +154,8 @@ class Drill:
 
     def _conduct(self, application: Application, target: Target) -> None:
         remedy = "make the operation work without a fault first"
-        if any(
-            drill.verdict in (DrillVerdict.NOT_RECOVERED, DrillVerdict.EXITED) for drill in self._parts.drills
-        ):
+        earlier = {drill.verdict for drill in self._parts.features[Drills].records}
+        if earlier & {DrillVerdict.NOT_RECOVERED, DrillVerdict.EXITED}:
             remedy = "if an earlier drill has left the application broken, restart the application"
         examiner = Examiner(application, target, self._plan.within_real_s, remedy)
         self._result = self._attempt(lambda: self._examine(examiner, application))
@@ -169,18 +177,20 @@ class Drill:
                 transcript = examiner.run_again()
                 judgment = judge(transcript, self._plan.allowed)
         except CuthealError as error:
-            self._parts.drills.append(
-                records.of_error(self._parts, self._plan, error, since, application.snapshot())
-            )
+            self._keep(records.of_error(self._parts, self._plan, error, since, application.snapshot()))
             raise
         record = records.of_judgment(self._parts, self._plan, transcript, judgment)
-        self._parts.drills.append(record)
+        self._keep(record)
         self._parts.observations.extend(
             doubt._replace(text=f"{record.title}: {doubt.text}") for doubt in judgment.doubts
         )
         if judgment.verdict is not DrillVerdict.RECOVERED:
             raise NotRecovered(judgment.message)
         return judgment.result
+
+    def _keep(self, record: DrillRecord) -> None:
+        self._parts.features[Drills].records.append(record)
+        self._parts.result_rows.append(records.row_of(record))
 
     def _attempt(self, step: Callable[[], T]) -> T | None:
         try:

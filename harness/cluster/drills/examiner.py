@@ -4,14 +4,14 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Protocol
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.drills.application import SAMPLE_CALLS, Application
 from cutheal.harness.cluster.drills.verdict import obstacles
 from cutheal.harness.cluster.drills.verdict.account import is_settled
 from cutheal.harness.cluster.drills.verdict.judgment import Transcript, has_recovered
 from cutheal.harness.cluster.drills.verdict.observations import Snapshot, Staged, Surroundings
 from cutheal.harness.cluster.drills.verdict.recovery import Attempt
-from cutheal.stacks import describe_blocked
+from cutheal.output.stacks import describe_blocked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -2,12 +2,12 @@
 
 import re
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import excerpt
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.drills.calling.failures import MESSAGE_CHARS_MAX
 from cutheal.harness.cluster.drills.verdict.observations import Restarts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.machine.logs.log_tail import last_lines
+from cutheal.output.excerpt import excerpt
 
 LOG_LINES = 500
 _ERROR_LINE = re.compile(

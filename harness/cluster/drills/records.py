@@ -7,9 +7,10 @@ from cutheal.harness.cluster.drills.results import DrillRecord, DrillVerdict
 from cutheal.harness.cluster.drills.staging.system_events import outage_s
 from cutheal.harness.cluster.drills.verdict.judgment import Judgment, Transcript
 from cutheal.harness.cluster.drills.verdict.observations import Snapshot
+from cutheal.harness.cluster.features import ResultRow
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.waiting.waits import NodeDied
-from cutheal.verdicts import decide
+from cutheal.outcomes.verdicts import decide
 
 
 def of_judgment(
@@ -35,6 +36,14 @@ def of_error(
     """Return the record of a drill that an error has ended."""
     verdict = DrillVerdict.EXITED if isinstance(error, NodeDied) else DrillVerdict.INCONCLUSIVE
     return _record(parts, plan, verdict, since, seen)
+
+
+def row_of(drill: DrillRecord) -> ResultRow:
+    """Return the row of a drill in the run's summary."""
+    system_down = "-" if drill.system_downtime_real_s is None else f"{drill.system_downtime_real_s:.1f} s"
+    return ResultRow(
+        "drill", [drill.title, drill.outcome, drill.downtime, system_down, str(drill.errors), drill.work]
+    )
 
 
 def _record(

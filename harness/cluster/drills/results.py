@@ -7,7 +7,7 @@ from typing import Self
 
 import msgspec
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 DRILLS = ("kill", "silence", "switchover", "rolling_restart", "outage")
 """The events that `cluster.drill` takes.

@@ -13,15 +13,8 @@ from threading import Thread
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from cutheal.clock import monotonic
-from cutheal.coroutines import resolve_awaitable
-from cutheal.harness.cluster.leaders.election_groups import (
-    Group,
-    Voter,
-    election_groups,
-    group_label,
-    is_alone,
-)
+from cutheal.execution.clock import monotonic
+from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.cluster.leaders.leader import Claim, Claims, claimed_leader, describe_views
 from cutheal.harness.cluster.leaders.role_logs import skimming_logs
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
@@ -29,10 +22,14 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.faults.active import ActiveCut, ActiveFault
 from cutheal.harness.faults.cut import DEGRADING_KINDS
-from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.plan.elections import (
+    Electorate,
+    Voter,
+    election_groups,
+    group_label,
+    is_alone,
+)
 from cutheal.harness.programs.protocol import ProgramError, Unsupported, close_api, is_refusal
-from cutheal.harness.programs.system import System, program_of
-from cutheal.harness.programs.variant import Election
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -51,7 +48,7 @@ class AmbiguousLeader(Unsupported):
             cluster.leader()  # the cluster has two systems, so the call needs among=
     """
 
-    def __init__(self, groups: Sequence[Group]) -> None:
+    def __init__(self, groups: Sequence[Electorate]) -> None:
         self.problem = f"{' and '.join(str(list(group)) for group in groups)} each elect their own leader"
         super().__init__(f"{self.problem}; choose one with among=")
 
@@ -70,7 +67,7 @@ class LeaderSurvey:
     leader: str | None = None
     followers: tuple[str, ...] = ()
     details: str = ""
-    group: Group = ()
+    group: Electorate = ()
 
 
 class Sighting(NamedTuple):
@@ -78,7 +75,7 @@ class Sighting(NamedTuple):
 
     at: float
     leader: str
-    group: Group
+    group: Electorate
     key: str | None = None
 
 
@@ -87,8 +84,7 @@ class LeaderFinder:
 
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
-        self._program = roster.spec.program
-        self._why_no_leader = roster.spec.variant.why_no_leader
+        self._why_no_leader = roster.plan.why_no_leader
         self.faults: Sequence[ActiveFault] = ()
         """The cluster's faults, which show whether a node that claims to lead is cut off."""
         self.sightings: list[Sighting] = []
@@ -99,7 +95,7 @@ class LeaderFinder:
     @property
     def is_declared(self) -> bool:
         """Whether a program of the cluster has `leader=`."""
-        return any(map(self._declaring_program, self._roster.nodes))
+        return any(node.state.spec.read_leader for node in self._roster.nodes)
 
     @property
     def is_supported(self) -> bool:
@@ -109,7 +105,7 @@ class LeaderFinder:
     @property
     def is_reported(self) -> bool:
         """Whether the nodes respond to a query for their role, so that their logs are not needed."""
-        return any(map(self._election_of, self._roster.nodes)) or self.is_declared
+        return any(node.state.spec.reports_role for node in self._roster.nodes)
 
     def require(self, call: str, among: Collection[str] | None = None) -> None:
         """Raise Unsupported if the cluster, or these nodes of it, certainly have no leader."""
@@ -131,14 +127,15 @@ class LeaderFinder:
         self._read_logs()
         if not self._roster.role_logs.past_leaders:
             raise Unsupported(
-                f"no node of {self._program.name} has logged that it is the leader so far; give the program "
+                f"no node of {self._roster.plan.name} has logged that it is the leader so far; "
+                "give the program "
                 "leader=, a function of node.api that returns whether a node leads",
                 call=call,
             ) from None
 
-    def groups(self) -> list[Group]:
+    def groups(self) -> list[Electorate]:
         """Return every group that is known to elect a leader so far."""
-        if not isinstance(self._program, System):
+        if self._roster.plan.template:
             return [tuple(node.name for node in self._roster.nodes)]
         return election_groups(self._voters())
 
@@ -152,10 +149,10 @@ class LeaderFinder:
         by_node = {name: label for group, label in zip(groups, labels, strict=True) for name in group}
         return by_node if len(groups) > 1 else {}
 
-    def candidates(self, among: Collection[str] | None = None) -> list[Group]:
+    def candidates(self, among: Collection[str] | None = None) -> list[Electorate]:
         """Return the groups that a call about these nodes can mean, each without its other nodes."""
         names = [node.name for node in self._roster.nodes if among is None or node.name in among]
-        if not isinstance(self._program, System):
+        if self._roster.plan.template:
             return [tuple(names)]
         everyone = self._voters()
         voters = [voter for voter in everyone if voter.name in names]
@@ -173,7 +170,7 @@ class LeaderFinder:
         if others or not nodes or not (part := nodes[0].state.part):
             return None
         for start in range(len(nodes)):  # The first node may be cut off, or not ready.
-            with outside_hosts(), suppress(*self._program.no_answer):
+            with outside_hosts(), suppress(*self._roster.plan.no_answer):
                 return resolve_awaitable(part.system.default_key(nodes[start:]))
         return NO_KNOWN_KEY
 
@@ -194,12 +191,12 @@ class LeaderFinder:
             return LeaderSurvey(details="\n  no node has said which keys there are")
         nodes = [node for node in self._roster.nodes if node.name in group]
         is_whole_cluster = len(nodes) == len(self._roster.nodes)
-        if nodes and (election := self._election_of(nodes[0])):
+        if nodes and (election := nodes[0].state.spec.variant.election):
             with outside_hosts():
                 roles = {node.name: election.read_role(node) for node in nodes if node.is_running}
             survey = _survey(election.decide(roles), nodes, describe_views(roles))
             return survey if is_whole_cluster else replace(survey, group=group)
-        is_declared = any(map(self._declaring_program, nodes))
+        is_declared = any(node.state.spec.read_leader for node in nodes)
         claim_of = partial(self._claim_or_reason, from_test_thread=from_test_thread, key=key)
         if is_declared and not from_test_thread:
             claims = _query_in_parallel(nodes, claim_of)
@@ -208,6 +205,10 @@ class LeaderFinder:
         details = describe_views(claims)
         if not is_declared:
             details += "\n  these roles are read from the logs; leader= lets the program report them itself"
+        if len({node.state.spec.family for node in nodes if not node.state.part}) > 1:
+            details += (
+                "\n  guessed: these nodes hold one election, although their programs differ; see among="
+            )
         if self.candidates(among) != groups:  # A node has just logged its first role.
             return LeaderSurvey(details=details)
         survey = _survey(self._decide(claims, group, key), nodes, details)
@@ -220,14 +221,14 @@ class LeaderFinder:
         self._deposed.add((old.name, key))
         self._deposed.discard((new.name, key))
 
-    def _decide(self, claims: Claims, group: Group, key: str | None) -> str | None:
+    def _decide(self, claims: Claims, group: Electorate, key: str | None) -> str | None:
         for name, claim in claims.items():
             if isinstance(claim, Claim) and not claim.is_leader:
                 self._deposed.discard((name, key))
         deposed = [name for name in group if (name, key) in self._deposed]
         # Helpers such as sentinels decide which side of a partition has the majority.
         part = self._roster.node(group[0]).state.part if group else None
-        electorate = tuple(part.programs) if part else self._whole(group)
+        electorate = tuple(part.members) if part else self._whole(group)
         return claimed_leader(claims, self._cut_off(electorate), deposed)
 
     @skimming_logs()
@@ -260,22 +261,15 @@ class LeaderFinder:
         if earlier[-1:] != [sighting.leader]:
             self.sightings.append(sighting)
 
-    def only_group(self, among: Collection[str]) -> Group:
+    def only_group(self, among: Collection[str]) -> Electorate:
         """Return all nodes of the group that some nodes choose. Raises AmbiguousLeader."""
         groups = self.candidates(among)
         if len(groups) > 1:
             raise AmbiguousLeader(groups)
         return self._whole(groups[0]) or groups[0]
 
-    def _whole(self, part: Group) -> Group:
+    def _whole(self, part: Electorate) -> Electorate:
         return tuple(name for group in self.groups() if set(group) & set(part) for name in group)
-
-    def _election_of(self, node: Node) -> Election | None:
-        return self._roster.spec.variant_of(node.name).election
-
-    def _declaring_program(self, node: Node) -> ExternalProgram | None:
-        program = node.program
-        return program if isinstance(program, ExternalProgram) and program.leader is not None else None
 
     def _voters(self) -> list[Voter]:
         """Return the nodes that take part in elections, which an application next to a database does not."""
@@ -284,23 +278,24 @@ class LeaderFinder:
         logged = dict(logs.systems)
         voters = []
         for node in self._roster.nodes:
-            program = program_of(self._program, node.name)
+            spec = node.state.spec
             # A node that has not logged a role yet will do so like the others that run its program.
-            systems = [logged[name] for name in logged if program_of(self._program, name) == program]
-            part = node.state.part
-            if self._declaring_program(node) or self._election_of(node):
-                system = f"part {part.key}" if part else None
-                voters.append(Voter(name=node.name, program=program, is_declared=True, system=system))
-            elif systems and not part:  # A whole system's other nodes, such as Patroni's etcd, only help.
+            systems = [
+                logged[name] for name in logged if self._roster.plan.spec_of(name).family == spec.family
+            ]
+            if spec.reports_role:
+                voters.append(Voter(spec=spec, system=f"part {spec.part.key}" if spec.part else None))
+            elif (
+                systems and not spec.part
+            ):  # A whole system's other nodes, such as Patroni's etcd, only help.
                 system = next(filter(None, systems), None)
-                has_led = node.name in logs.past_leaders
-                voters.append(Voter(name=node.name, program=program, system=system, has_led=has_led))
+                voters.append(Voter(spec=spec, system=system, has_led=node.name in logs.past_leaders))
         return voters
 
     def _read_logs(self) -> None:
         """Read the logs of the nodes that have no other way to report their roles."""
         for node in self._roster.nodes:
-            if not (self._declaring_program(node) or self._election_of(node) or node.state.part):
+            if not (node.state.spec.reports_role or node.state.part):
                 self._logged_claim(node)
 
     def _logged_claim(self, node: Node) -> Claim | None:
@@ -309,12 +304,12 @@ class LeaderFinder:
     def _claim_or_reason(self, node: Node, *, from_test_thread: bool, key: str | None) -> Claim | str:
         if not node.is_running:
             return str(node.condition)
-        program = self._declaring_program(node)
-        if program is None:
+        program, read_leader = node.program, node.state.spec.read_leader
+        if read_leader is None:
             return self._logged_claim(node) or "has logged no role"
         try:
             with outside_hosts():
-                result = _read_leader(program, node, key, from_test_thread=from_test_thread)
+                result = _ask(node, lambda api: read_leader(api, key), from_test_thread=from_test_thread)
         except ProgramError:
             raise
         except Exception as error:
@@ -413,12 +408,10 @@ def _query_in_parallel(
     return {name: future.result() if future.done() else no_response for name, future in futures.items()}
 
 
-def _read_leader(
-    program: ExternalProgram, node: Node, key: str | None, *, from_test_thread: bool
-) -> bool | str:
-    api: Any = node.api if from_test_thread else program.connect(node.plan)
+def _ask(node: Node, question: Callable[[Any], bool | str], *, from_test_thread: bool) -> bool | str:
+    api: Any = node.api if from_test_thread else node.program.connect(node.plan)
     try:
-        return program._read_leader(api, key)  # noqa: SLF001 - it is not meant for tests
+        return question(api)
     finally:
         if not from_test_thread:
             close_api(api)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import permutations
 from typing import TypedDict
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.catalog import (

@@ -21,8 +21,7 @@ from cutheal.harness.faults.topology import EndpointOrName
 from cutheal.harness.machine.clocks.skew import WHY_NO_SKEW
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
-from cutheal.harness.programs.system import program_of
-from cutheal.harness.programs.upgrade import NewProgram
+from cutheal.harness.resolver.clusters import Description
 
 __tracebackhide__ = True  # pytest shows an error at the test's own line, unless --full-trace is given.
 
@@ -54,7 +53,7 @@ class NemesisFactory:
         dwell_s: float = schedules.DWELL_S,
         quorum: bool | None = None,
         schedule: Schedule | None = None,
-        upgrade_to: NewProgram | None = None,
+        upgrade_to: Description | None = None,
     ) -> Nemesis:
         """Return a context manager that injects and heals random faults in the background.
 
@@ -168,10 +167,10 @@ class NemesisFactory:
 
     def _default_kinds(self, targets: tuple[str, ...], *, quorum: bool | None) -> tuple[str, ...]:
         """Return the default kinds that the program supports, plus any that a search adds."""
-        program = self._cluster.deployment.spec.program
-        capabilities = program.capabilities
+        plan = self._cluster.deployment.plan
+        capabilities = plan.capabilities
         if targets:
-            shared = frozenset.intersection(*(program_of(program, name).capabilities for name in targets))
+            shared = frozenset.intersection(*(plan.spec_of(name).program.capabilities for name in targets))
             capabilities |= shared
         kinds = tuple(
             kind for kind in schedules.DEFAULT_FAULTS if capabilities.issuperset(_capabilities_for(kind))
@@ -229,7 +228,6 @@ class NemesisFactory:
 
     def _exempt_nodes(self, kind: str, targets: tuple[str, ...]) -> list[str]:
         """Return the nodes that do not support a fault kind. Raise `Unsupported` if that rules it out."""
-        program = self._cluster.deployment.spec.program
         call = f"cluster.nemesis(faults=[{kind!r}])"
         if kind in (*schedules.MIXES["leader"], "switchover"):
             self._leader_finder.require(call)
@@ -244,7 +242,7 @@ class NemesisFactory:
         for node in nodes:
             try:
                 for capability in _capabilities_for(kind):
-                    require(program_of(program, node.name), capability, call)
+                    require(node.program, capability, call)
                 if fault_type.needs_disk:
                     node.disk  # noqa: B018 - the property raises if the node has no disk
             except Unsupported as error:
@@ -255,12 +253,12 @@ class NemesisFactory:
 
     def _require_of_cluster(self, kind: str, call: str) -> None:
         """Raise Unsupported unless the cluster allows a kind of fault that concerns no single node."""
-        spec = self._cluster.deployment.spec
+        plan = self._cluster.deployment.plan
         if fault_type_of(kind) is AddNode:
-            spec.require_growth(call)
+            plan.require_growth(call)
             return
         for capability in _capabilities_for(kind):
-            require(spec.program, capability, call)
+            require(plan, capability, call)
 
 
 def _capabilities_for(kind: str) -> list[Capability]:

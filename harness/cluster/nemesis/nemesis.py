@@ -20,13 +20,14 @@ from typing import TYPE_CHECKING, Self, cast
 from msgspec import Struct
 from msgspec.structs import replace
 
-from cutheal.clock import monotonic
-from cutheal.coroutines import ThreadedAsyncContext
+from cutheal.execution.clock import monotonic
+from cutheal.execution.coroutines import ThreadedAsyncContext
 from cutheal.harness.cluster.nemesis.fault_targets import FaultTargets
 from cutheal.harness.cluster.nemesis.rolling_upgrade import begin_upgrade
 from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED, RunRequest
 from cutheal.harness.cluster.nemesis.scheduled_triggers import ScheduledTriggers
 from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.systems.failover_audit import Failovers
 from cutheal.harness.faults.active import mark_block_exit
 from cutheal.harness.faults.catalog import (
     AddNode,
@@ -367,11 +368,11 @@ class Nemesis(ThreadedAsyncContext):
 
     def _switch_over(self, fault: SwitchOver) -> Callable[[], None]:
         parts = self._cluster.deployment.systems
-        aimed_at = [key for key, part in parts.items() if set(part.programs) & set(self.plan.targets)]
+        aimed_at = [key for key, part in parts.items() if set(part.members) & set(self.plan.targets)]
         if fault.target is None and len(aimed_at) == 1:
             fault = SwitchOver(target=aimed_at[0])
         self._cluster.perform(fault.call)
-        self._cluster.failovers[-1].is_scheduled = True
+        self._cluster.features[Failovers].past[-1].is_scheduled = True
         return lambda: None
 
     def _restart(self, names: Iterable[str]) -> None:
@@ -393,7 +394,7 @@ class Nemesis(ThreadedAsyncContext):
     def _ready_within_s(self) -> float:
         return max(
             READY_WITHIN_S,
-            (self._cluster.deployment.spec.program.boot_real_s or 0.0) / self._cluster.time_scale,
+            (self._cluster.deployment.plan.boot_real_s or 0.0) / self._cluster.time_scale,
         )
 
     def _await_restarted_nodes(self) -> None:

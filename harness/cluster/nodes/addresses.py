@@ -8,7 +8,6 @@ from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.sockets.ports import check_refused
 from cutheal.harness.machine.sockets.server_owner import Holder, Server, server_at
 from cutheal.harness.machine.sockets.sockets import ANY, listening_addresses
-from cutheal.harness.programs import protocol
 from cutheal.harness.programs.protocol import Capability, Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -22,7 +21,7 @@ def server_of(node: NodeState) -> Server | None:
     In the node's own namespace, and for a program that we forked, it can only be the node itself. In front
     of a Unix socket, it is cutheal.
     """
-    if node.links.uses_namespaces or not node.is_command or protocol.unix_socket_of(node.program):
+    if node.links.uses_namespaces or not node.is_command or node.spec.unix_socket:
         return None
     return server_at(socket_address(node.local_plan.address), node.process.live_pids)
 
@@ -39,7 +38,7 @@ def check_cut(node: NodeState, cut: str, *, concerns: bool) -> None:
     """
     if node.part:  # Each such node has addresses of its own for the others.
         return
-    uses_address_proxies = protocol.advertises_proxy(node.program) or bool(node.plan.urls)
+    uses_address_proxies = node.spec.has_front_door or bool(node.plan.urls)
     if not (uses_address_proxies and node.is_command and node.process.is_alive):
         return
     if not node.plan.doors:
@@ -73,7 +72,7 @@ def check_ports_closed(node: NodeState) -> None:
 
 def wrong_address_hint(node: NodeState) -> str:
     """Return advice if the node listens on an address other than the expected one, and "" otherwise."""
-    if not protocol.has_port(node.program):
+    if not node.spec.has_port:
         return ""
     hint = _wrong_address_in_namespace(node) if node.links.uses_namespaces else _wrong_address_locally(node)
     return hint or ""
@@ -89,9 +88,9 @@ def _wrong_address_in_namespace(node: NodeState) -> str | None:
     if port in ip_by_port or not ip_by_port:
         return None
     found = ", ".join(map(str, sorted(ip_by_port)))
-    if protocol.ports_of(node.program).get(""):
+    if node.spec.ports.get(""):
         return f"{name} listens on port {found}, but not yet on {port}"
-    remedy = "port= or `expose:`" if protocol.names_of_container(node.program) else "port="
+    remedy = "port= or `expose:`" if node.spec.container else "port="
     return f"{name} listens on port {found}, but not on {port}; declare it with {remedy}"
 
 

@@ -7,7 +7,7 @@ from cutheal.harness.cluster.nodes.host_sockets import API_HOLDERS, outside_host
 from cutheal.harness.http.client import HttpClient
 from cutheal.harness.http.own_requests import OwnRequests
 from cutheal.harness.machine.sockets.open_connections import leads_to
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import Program, close_api
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too

@@ -26,9 +26,7 @@ from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.processes import Exit, Process
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.waits.waiting import wait_for
-from cutheal.harness.programs import protocol
-from cutheal.harness.programs.external import restart_policy_of
-from cutheal.verdicts import Case, Observation
+from cutheal.outcomes.verdicts import Case, Observation
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -62,7 +60,7 @@ class NodeCrashes:
 
     def follow(self, command: str | None) -> None:
         """Begin to watch the server of a new process, if it can die apart from that process."""
-        is_container = bool(protocol.names_of_container(self._node.program))
+        is_container = bool(self._node.spec.container)
         # Listing a container's processes is slow, and its supervisor already watches its start.
         self._watch = None if is_container else self._new_watch(command)
 
@@ -81,7 +79,7 @@ class NodeCrashes:
             self._watch = self._watch or self._new_watch(None)
             self._server_state(is_urgent=True)
             if self._watch and not self._watch.has_seen_server:
-                if protocol.names_of_container(self._node.program):
+                if self._node.spec.container:
                     self._watch = None  # It has no port.
                 else:
                     self._watch.is_port_optional = True
@@ -107,7 +105,7 @@ class NodeCrashes:
             if self._watch and (includes_start or self._watch.has_seen_server):
                 self._wait_while_doubtful()
             # A container's processes are unknown while it is being started or restarted.
-            is_visible = self._is_unstopped() and not protocol.names_of_container(node.program)
+            is_visible = self._is_unstopped() and not node.spec.container
             if is_visible:
                 # A scan can miss a daemon just as its parent exits, so the tree may turn out to live on.
                 wait_for(f"the exit status of {node.name}", self._is_ending, not_, EXIT_REAL_S)
@@ -121,7 +119,7 @@ class NodeCrashes:
         cause = _signal_of(end)
         if self._expected_stop == (self._node.process, ProcessState.TERMINATED):
             was_killed = False  # The earlier signal may have ended it first.
-        is_container = bool(protocol.names_of_container(self._node.program))
+        is_container = bool(self._node.spec.container)
         has_exited_first = was_killed and cause != signal.SIGKILL and not (is_container and end.status == 0)
         with self._lock:
             has_crashed = cause in _CRASH_SIGNALS or has_exited_first
@@ -217,7 +215,7 @@ class NodeCrashes:
     def observe_server(self) -> list[Observation]:
         """Observe a server that has exited, in a node that may have intended that or has replaced it."""
         node = self._node
-        restarts_itself = protocol.restarts_itself(node.program) and self._is_unstopped()
+        restarts_itself = node.spec.restarts_itself and self._is_unstopped()
         if restarts_itself and (restarts := node.process.restarts):
             return [
                 Observation(Case.DETAIL, f"{node.name} has been restarted {restarts}x by its restart policy")
@@ -245,7 +243,7 @@ class NodeCrashes:
         def logged_bytes() -> int:
             return node.log.mark().offset_bytes - start_bytes
 
-        if not protocol.watches_server(node.program):
+        if not node.spec.watches_server:
             return None
         return ServerWatch(node.process, node.local_plan.port, command, logged_bytes)
 
@@ -292,7 +290,7 @@ class NodeCrashes:
         if self._restarts.will_replace(node.process):
             self._leave_to_policy(end)
             return
-        may_be_job = protocol.names_of_container(node.program) and restart_policy_of(node.program) != "always"
+        may_be_job = node.spec.container and node.spec.restart != "always"
         if end.status == 0 and may_be_job:  # such as a migration
             self._accounted_for = node.process
             node.set_condition(ProcessState.DONE)

@@ -10,7 +10,7 @@ from pathlib import Path
 from msgspec import structs
 
 from cutheal.harness.machine.processes import Launch
-from cutheal.harness.programs.forms import RUNNER_MODULE
+from cutheal.harness.programs.node_hooks import RUNNER_MODULE
 from cutheal.harness.programs.node_hooks import _cutheal_journal as hooks
 
 _PYTHON = re.compile(r"(python|pypy)[\d.]*t?", re.IGNORECASE)
@@ -18,12 +18,6 @@ _USUAL_OPTIONS = re.compile(r"(-[bBdOPqsuv]*([WX]\0?[^\0]+)?\0)*(-[bBdOPqsuv]*[c
 """Matches the arguments of a Python that imports `sitecustomize`, which -E, -I and -S prevent."""
 _ENV_COMMAND = re.compile(r"^\s*(/usr)?/bin/env\s+(-S)?")
 _NAMING_THE_TEST = ("PYTEST_CURRENT_TEST", "COV_CORE_CONTEXT")
-
-
-def is_ready_made(description: object) -> bool:
-    """Return whether a program or a system is one of cutheal's, or a subclass of one."""
-    packages = ("cutheal.systems.", "cutheal.harness.nodecore_program.")
-    return any(base.__module__.startswith(packages) for base in type(description).__mro__)
 
 
 def with_journal(launch: Launch, journal: Path) -> Launch:

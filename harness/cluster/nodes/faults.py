@@ -3,8 +3,8 @@
 import signal
 from typing import TYPE_CHECKING, Protocol
 
-from cutheal.clock import monotonic
-from cutheal.ctrl_c import interrupt_deferred
+from cutheal.execution.clock import monotonic
+from cutheal.execution.ctrl_c import interrupt_deferred
 from cutheal.harness.cluster.nodes.addresses import check_ports_closed, server_of
 from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
 from cutheal.harness.cluster.nodes.state import UP, NodeState
@@ -18,7 +18,7 @@ from cutheal.harness.machine.sockets.server_owner import Holder
 from cutheal.harness.network.forwarding.packet_drop import why_unavailable
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.protocol import Capability, Unsupported
-from cutheal.harness.programs.upgrade import NewProgram, new_program_of
+from cutheal.harness.resolver.clusters import Description
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.nodes.disk import NodeDisk
@@ -123,23 +123,19 @@ class NodeFaults:
             node.links.set_condition(node.name, node.condition)
             self._restarts.exempt_from_probes()
 
-    def restart(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
+    def restart(self, *, wipe: bool = False, program: Description | None = None) -> None:
         """Kill the node if it is up, start it again on the same ports, and wait until it is ready."""
         self.start_again(wipe=wipe, program=program)
         is_ready = self._lifecycle.await_restart()
         if is_ready and self.membership and (wipe or program is not None):
             self.membership.wait_joined()
 
-    def start_again(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
+    def start_again(self, *, wipe: bool = False, program: Description | None = None) -> None:
         """Like `restart`, but return as soon as the process is running."""
         node = self._node
         self._require(Capability.RESTART, "restart")
         self._lifecycle.check_disk()
-        new_program = node.program
-        if program is not None:
-            new_program = new_program_of(program, node.name, node.part, node.on_progress)
-        if new_program is not node.program:
-            self._lifecycle.prepare_upgrade(new_program, keeps_data=not wipe)
+        spec = node.spec if program is None else self._lifecycle.prepare_upgrade(program, keeps_data=not wipe)
         if wipe and self.membership:
             self.membership.check_wipe()
         if node.condition in UP:
@@ -150,7 +146,7 @@ class NodeFaults:
             self._lifecycle.wipe()
             if self.membership:
                 self.membership.after_wipe()
-        self._lifecycle.start(new_program)
+        self._lifecycle.start(spec)
 
     def skew_clock(self, wrong: str) -> ClockFault:
         """Skew the node's wall clock, until the returned fault is healed or the node exits."""
@@ -171,7 +167,7 @@ class NodeFaults:
             from cutheal.harness.machine.containers.engine import find_engine  # noqa: PLC0415 - optional part
             from cutheal.harness.machine.disks.mount import can_attach_for  # noqa: PLC0415 - optional part
 
-            if protocol.names_of_container(node.program) and not can_attach_for(find_engine()):
+            if node.spec.container and not can_attach_for(find_engine()):
                 raise Unsupported(
                     "mounting a disk for a container needs root or rootless Podman; "
                     "run the test with one of those, or start the program with Command([...])",
@@ -235,7 +231,7 @@ class NodeFaults:
         node = self._node
         call = f"{node.name}.{method}()"
         self._check_not_removed()
-        protocol.require(node.program, capability, call)
+        protocol.require(node.spec.program, capability, call)
         if node.condition in UP and node.stopping is not node.process:
             with node.restarting:
                 server = server_of(node)

@@ -12,7 +12,7 @@ from cutheal.harness.cluster.nodes.host_sockets import enter_host, place_socket
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.processes import Exit, Launch
-from cutheal.harness.programs.forms import check_argv
+from cutheal.harness.programs.argv import check_argv
 
 
 class Host:

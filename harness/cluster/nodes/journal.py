@@ -7,14 +7,14 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from cutheal.excerpt import excerpt
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.logs.dead_threads import DEATH_KEYWORDS, UNKNOWN_ERROR, dead_threads
 from cutheal.harness.machine.logs.log_search import blocks_with
 from cutheal.harness.machine.logs.logs import LogFile, LogFollower, Mark
 from cutheal.harness.programs.node_hooks import _cutheal_journal as hooks
 from cutheal.harness.programs.node_hooks import entries_of
-from cutheal.verdicts import Case, Observation
+from cutheal.outcomes.verdicts import Case, Observation
+from cutheal.output.excerpt import excerpt
 
 ERROR_CHARS_MAX = 240
 _STDERR = 2

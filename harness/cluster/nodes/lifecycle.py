@@ -15,12 +15,11 @@ from pathlib import Path
 
 from msgspec import structs
 
-from cutheal import masking
-from cutheal.clock import monotonic
-from cutheal.ctrl_c import interrupt_deferred
+from cutheal.execution.clock import monotonic
+from cutheal.execution.ctrl_c import interrupt_deferred
 from cutheal.harness.cluster.nodes.crashes import NodeCrashes
 from cutheal.harness.cluster.nodes.data_directory import copy_directory, empty_directory
-from cutheal.harness.cluster.nodes.environment import is_ready_made, with_journal
+from cutheal.harness.cluster.nodes.environment import with_journal
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.journal import NodeJournal
 from cutheal.harness.cluster.nodes.restarts import NodeRestarts
@@ -43,13 +42,16 @@ from cutheal.harness.machine.processes.launch_spec import ContainerRef, Namespac
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.processes.users import hand_over, login_variables
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
+from cutheal.harness.network.modes import proxies_of
+from cutheal.harness.plan.node_spec import NodeSpec
 from cutheal.harness.programs import placeholders, protocol
 from cutheal.harness.programs.container_status import ContainerReport
-from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.files import write_files
-from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.protocol import Observed, Program, ProgramError, View, version_of
-from cutheal.harness.programs.upgrade import prepare_upgrade
+from cutheal.harness.programs.node_plan import NodePlan
+from cutheal.harness.programs.protocol import Observed, ProgramError, View
+from cutheal.harness.resolver.clusters import Description
+from cutheal.harness.resolver.upgrades import new_program_of, resolve_upgrade
+from cutheal.output import masking
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -68,14 +70,10 @@ class NodeLifecycle:
 
     def __init__(self, node: NodeState, launcher: Launcher, observed: Observed) -> None:
         self._node = node
-        self.replaced_programs: list[Program] = []
-        """The programs that the node ran before its upgrades, in order."""
         self.before_process: Process | None = None
         """The `before=` command while it runs. A proxy holds back the connections of an unknown process."""
         self.before_fault: Callable[[], None] = lambda: None
         """Called before the node is stopped or paused, which is a fault to the other nodes."""
-        self.is_users = not is_ready_made(node.part.system if node.part else node.program)
-        """Whether the node runs a program of the user's own."""
         self.journal = NodeJournal(node.log.path)
         self.environment: Mapping[str, str] = {}
         """The variables that the test had when the cluster started."""
@@ -96,7 +94,7 @@ class NodeLifecycle:
     def launch(self) -> Launch:
         """Write the program's files, and return the description of the process for the launcher."""
         launch = self._describe_process()
-        if self.is_users and not launch.container:
+        if self._node.spec.is_users and not launch.container:
             launch = with_journal(launch, self.journal.path)
         return self._node.links.place(launch)
 
@@ -111,8 +109,8 @@ class NodeLifecycle:
         )
         self.before_process = process = self._launcher.spawn(node.links.place(launch))
         try:
-            node.links.refresh_processes()
-            end = process.wait(max(BEFORE_WITHIN_REAL_S, node.program.boot_real_s or 0))
+            self.announce_process()
+            end = process.wait(max(BEFORE_WITHIN_REAL_S, node.spec.boot_real_s or 0))
         finally:
             self.before_process = None
             process.kill()
@@ -124,7 +122,7 @@ class NodeLifecycle:
 
     def _describe_process(self) -> Launch:
         node = self._node
-        start = node.program.start(self._launch_plan())
+        start = node.spec.program.start(self._launch_plan())
         write_files(node.data_dir, start.files)
         given = repr((start.argv, start.env, start.files))
         masking.learn_from(given)
@@ -132,7 +130,7 @@ class NodeLifecycle:
         node.is_told_port = re.search(rf"\b{node.local_plan.port}\b", given) is not None
         if start.user:
             start = replace(start, env=(*login_variables(start.user), *start.env))
-        if self.is_users and start.inherit_env and not start.engine:
+        if node.spec.is_users and start.inherit_env and not start.engine:
             self.has_inherited = True
             start = replace(start, env=(*self.environment.items(), *start.env), inherit_env=False)
         if start.user:
@@ -140,7 +138,7 @@ class NodeLifecycle:
             names = [Path(name) for name, _ in start.files]
             created = [node.data_dir / path for name in names for path in (name, *name.parents)]
             hand_over([node.data_dir, node.log.path, *created], start.user)
-        if node.part and not self.is_users and not start.engine:
+        if node.part and not node.spec.is_users and not start.engine:
             # Under root, other users can pass through the run's directory, to a server's data and sockets.
             node.data_dir.chmod(0o700)
             node.log.path.touch()
@@ -171,6 +169,11 @@ class NodeLifecycle:
         self.restarts.on_start()
         node.set_condition(ProcessState.RUNNING)
 
+    def announce_process(self) -> None:
+        """Tell the proxies of a new process, because they hold back the connections of an unknown one."""
+        if proxies := proxies_of(self._node.links):
+            proxies.refresh_processes()
+
     def _notice_exit(self) -> None:
         self.crashes.notice()
 
@@ -183,7 +186,7 @@ class NodeLifecycle:
         process = self._launcher.spawn(self.launch())
         process.earlier_restarts = node.process.earlier_restarts + 1
         self.crashes.follow_restart(process, self._command)
-        node.links.refresh_processes()
+        self.announce_process()
 
     def _begin_log(self) -> None:
         self._node.log_start = self._node.log.mark()
@@ -204,11 +207,11 @@ class NodeLifecycle:
         node.wipe_times.add(since)
         self._announce_reset(is_wipe=True)
 
-    def start(self, program: Program) -> None:
+    def start(self, spec: NodeSpec) -> None:
         """Start a node that is down, and return as soon as its process is running."""
         node = self._node
-        if program is not node.program:
-            self._replace_program(program)
+        if spec.program is not node.spec.program:
+            self._replace_program(spec)
         self._begin_log()
         self._announce_reset(is_wipe=False)
         if node.links.uses_namespaces:
@@ -278,10 +281,18 @@ class NodeLifecycle:
         empty_directory(self._node.data_dir)
         copy_directory(copy, self._node.data_dir)
 
-    def prepare_upgrade(self, program: Program, *, keeps_data: bool = True) -> None:
-        """Raise ProgramError unless the node can be restarted with this program. The node is not affected."""
-        prepare_upgrade(
-            self._node.program, program, self._launch_plan(), self._node.on_progress, keeps_data=keeps_data
+    def prepare_upgrade(self, new: Description, *, keeps_data: bool = True) -> NodeSpec:
+        """Return the node's spec with the program that is meant for it. The node is not affected.
+
+        Raises:
+            ProgramError: There is no such program, or the node cannot be restarted with it.
+        """
+        node = self._node
+        program = new_program_of(new, node.specs[0], node.on_progress)
+        if program is node.spec.program:
+            return node.spec
+        return resolve_upgrade(
+            node.spec, program, self._launch_plan(), node.on_progress, keeps_data=keeps_data
         )
 
     def stop(self, *, by_force: bool, stop_signal: int = signal.SIGTERM) -> Exit:
@@ -291,7 +302,7 @@ class NodeLifecycle:
         another signal than that service's or SIGTERM.
         """
         node = self._node
-        main_signal = protocol.main_signal_of(node.program)
+        main_signal = node.spec.main_signal
         self.crashes.settle(includes_start=False)
         with self.expecting_silence(ProcessState.KILLED if by_force else ProcessState.TERMINATED):
             self.journal.before_stop()
@@ -345,7 +356,7 @@ class NodeLifecycle:
 
         PostgreSQL replaces a helper that the first signal has ended, and may then wait for it forever.
         """
-        process, limit_real_s = self._node.process, self._node.program.boot_real_s or 0
+        process, limit_real_s = self._node.process, self._node.spec.boot_real_s or 0
         if limit_real_s <= EXIT_REAL_S:
             return process.wait(EXIT_REAL_S)
         with suppress(WaitTimeout):
@@ -408,11 +419,11 @@ class NodeLifecycle:
         process = self._node.last_process
         if process and self.restarts.will_replace(process):  # Its log may still say that it is ready.
             return f"{process.exit}, and is about to be restarted"
-        program = self._node.program
+        spec = self._node.spec
+        outline = spec.readiness if self.awaits_forming and spec.readiness else spec.outline
+        read = spec.program.view if with_data or outline is None else outline
         with outside_hosts():
-            if self.awaits_forming and not with_data and isinstance(program, ExternalProgram):
-                return protocol.read_or_reason(program, partial(program.readiness, self._observed))
-            return protocol.view_or_reason(program, self._observed, with_data=with_data)
+            return protocol.read_or_reason(spec.program, partial(read, self._observed))
 
     def _launch_plan(self) -> NodePlan:
         """Return the node's current configuration, with the addresses that its own process uses."""
@@ -424,13 +435,12 @@ class NodeLifecycle:
             ports=local.ports,
         )
 
-    def _replace_program(self, program: Program) -> None:
+    def _replace_program(self, spec: NodeSpec) -> None:
         """Make the next start use another program, and record that. The node must be down."""
         node = self._node
         node.process.discard()
-        label, facts = _describe_replacement(node.name, node.program, program)
-        self.replaced_programs.append(node.program)
-        node.program = program
+        label, facts = _describe_replacement(node.spec, spec)
+        node.specs.append(spec)
         node.client.discard()
         node.upgrade_times.append(monotonic())
         record_instant_fault(label, node.on_fault, facts=facts)
@@ -438,8 +448,7 @@ class NodeLifecycle:
     def _poll_until_ready(self) -> None:
         node = self._node
         timeouts = node.log.timeouts
-        program = node.program
-        within_s = boot_timeout_s(program, timeouts.time_scale)
+        within_s = boot_timeout_s(node.spec, timeouts.time_scale)
         logs = WatchedLogs({node.name: node.log}, [node.name])
 
         def is_ready(view: View | str) -> bool:
@@ -455,7 +464,7 @@ class NodeLifecycle:
                 process.raise_if_dead()
 
         wait_for(
-            f"{node.name} {program.ready_when}",
+            f"{node.name} {node.spec.program.ready_when}",
             self.outline_or_reason,
             with_progress(is_ready, node.name, describe, node.on_progress, logs),
             timeouts.real_s(within_s),
@@ -466,15 +475,15 @@ class NodeLifecycle:
         self.on_ready()
 
 
-def _describe_replacement(node: str, old: Program, new: Program) -> tuple[str, FaultFacts]:
+def _describe_replacement(old: NodeSpec, new: NodeSpec) -> tuple[str, FaultFacts]:
     """Return the label and the facts of a change of program. Only a new version or name is an upgrade."""
-    version = version_of(new)
-    is_new_version = version is not None and version != version_of(old)
-    if is_new_version or new.name != old.name:
-        target = version if is_new_version else new.name
+    node, name, version = new.name, new.program.name, new.version
+    is_new_version = version is not None and version != old.version
+    if is_new_version or name != old.program.name:
+        target = version if is_new_version else name
         return f"upgrade {node} to {target}", FaultFacts(FaultKind.UPGRADE, nodes=(node,), detail=target)
     # The name is often that of the executable, so a program that states no version may have either change.
-    target = f"another configuration of {version}" if version else f"another variant of {new.name}"
+    target = f"another configuration of {version}" if version else f"another variant of {name}"
     facts = FaultFacts(FaultKind.UPGRADE, nodes=(node,), state=NO_NEW_VERSION, detail=target)
     return f"restart {node} with {target}", facts
 

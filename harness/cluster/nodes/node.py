@@ -1,12 +1,13 @@
 """`Node`: one member of a running cluster, as a test sees it."""
 
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from cutheal import lazy_types
-from cutheal.clock import monotonic_ns
+from cutheal.execution.clock import monotonic_ns
 from cutheal.harness.cluster.nodes.faults import NodeFaults
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
@@ -16,10 +17,11 @@ from cutheal.harness.http.client import HttpClient
 from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.processes import Exit, Process
 from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.machine.processes.process_fault import ProcessFault
 from cutheal.harness.nodecore_program.node_members import NodecoreNodeMembers
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import Program, View
-from cutheal.harness.programs.upgrade import NewProgram
+from cutheal.harness.resolver.clusters import Description
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -126,7 +128,7 @@ class Node(NodecoreNodeMembers):
         Example:
             not_upgraded = [node for node in cluster.nodes if node.program is not NEW]
         """
-        return self.state.program
+        return self.state.spec.program
 
     @property
     def is_running(self) -> bool:
@@ -155,7 +157,7 @@ class Node(NodecoreNodeMembers):
         Example:
             s1.api.post("/messages", "hello")
         """
-        api = self.state.client.get(self.state.program, self.plan)
+        api = self.state.client.get(self.state.spec.program, self.plan)
         if not isinstance(api, HttpClient):  # That client records each of its requests itself.
             self.state.client.own_requests.record(monotonic_ns())
         return api
@@ -187,7 +189,7 @@ class Node(NodecoreNodeMembers):
         Raises:
             Unsupported: The cluster is not in namespace mode, so the node's ports are on localhost already.
         """
-        return self.state.links.port_of(self.name, port)
+        return self.state.links.require_hosts(f"{self.name}.port_of({port})").port_of(self.name, port)
 
     @property
     def pid(self) -> int:
@@ -214,7 +216,7 @@ class Node(NodecoreNodeMembers):
             assert s1.view().digest == s2.view().digest
         """
         with outside_hosts():
-            return self._in_group(self.state.program.view(self))
+            return self._in_group(self.state.spec.program.view(self))
 
     def view_or_reason(self) -> View | str:
         """Like `view`, but return the reason as a string if the node does not respond.
@@ -233,7 +235,7 @@ class Node(NodecoreNodeMembers):
         """
         return self.state.has_logged(pattern)
 
-    def kill(self) -> None:
+    def kill(self) -> AbstractContextManager[None]:
         """Send SIGKILL to all of the node's processes, and wait until they are gone.
 
         Until the node is restarted, connections to it are refused. If it had crashed before, the next wait
@@ -242,6 +244,9 @@ class Node(NodecoreNodeMembers):
         Example:
             s1.kill()
 
+            with s2.kill():  # The end of the block restarts it.
+                cluster.run_for(30)
+
         Raises:
             Unsupported: The server is not among the node's processes, as when a command starts a container.
             ProcessesSurvived: Something is still listening on one of the node's ports.
@@ -249,6 +254,7 @@ class Node(NodecoreNodeMembers):
         """
         self.lifecycle.crashes.accept_own_kill()
         self.injector.kill()
+        return ProcessFault(ProcessState.KILLED, lambda: self.condition, self.restart)
 
     def terminate(self) -> Exit:
         """Send SIGTERM to all of the node's processes, wait for them, and return the exit. See `kill`.
@@ -260,18 +266,18 @@ class Node(NodecoreNodeMembers):
         """
         return self.injector.terminate()
 
-    def pause(self) -> None:
+    def pause(self) -> AbstractContextManager[None]:
         """Send SIGSTOP to all of the node's processes. Its connections stay open, but it does not respond.
 
         Example:
-            s1.pause()
-            cluster.run_for(30)
-            s1.resume()
+            with s1.pause():  # Without a block, it stays paused until `resume`.
+                cluster.run_for(30)
 
         Raises:
             Unsupported: The server is not among the node's processes, as when a command starts a container.
         """
         self.injector.pause()
+        return ProcessFault(ProcessState.PAUSED, lambda: self.condition, self.resume)
 
     def resume(self) -> None:
         """Send SIGCONT to all of the node's processes.
@@ -282,7 +288,7 @@ class Node(NodecoreNodeMembers):
         """
         self.injector.resume()
 
-    def restart(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
+    def restart(self, *, wipe: bool = False, program: Description | None = None) -> None:
         """Kill the node if it is up, start it again on the same ports, and wait until it is ready.
 
         A node may need the others to become ready. So while a link is cut, another node is paused or down, or
@@ -378,7 +384,7 @@ class Node(NodecoreNodeMembers):
         self.state.client.close()
 
     def _in_group(self, view: View) -> View:
-        return replace(view, cluster=self.state.group) if self.state.group else view
+        return replace(view, cluster=family) if (family := self.state.spec.family) else view
 
     def _notify_watchers(self) -> None:
         for watcher in self.watchers:

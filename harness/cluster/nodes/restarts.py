@@ -12,7 +12,7 @@ from threading import Lock, Thread
 
 from msgspec import structs
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.machine.containers.engine import EngineRefused
 from cutheal.harness.machine.kernel import linux
@@ -20,8 +20,7 @@ from cutheal.harness.machine.processes import Exit, Process, ProcessDied
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.sockets.ports import accepts
 from cutheal.harness.machine.waits.waiting import WaitTimeout
-from cutheal.harness.programs import protocol
-from cutheal.harness.programs.external import restart_policy_of
+from cutheal.harness.plan.node_spec import NodeSpec  # noqa: TC001
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -57,7 +56,7 @@ class NodeRestarts:
         self._is_suspended = False
         self._is_unprobed = False
         """Whether the node's links are left out of verifications, because its port has not opened again."""
-        self._examined_program: protocol.Program | None = None
+        self._examined_spec: NodeSpec | None = None
         self._runs_in_foreground = False
         self._exited: Process | None = None
         self._started_at = self._due_at = 0.0
@@ -69,12 +68,12 @@ class NodeRestarts:
     @property
     def is_active(self) -> bool:
         """Whether the node has a policy that applies by now."""
-        has_policy = restart_policy_of(self._node.program) is not None
+        has_policy = self._node.spec.restart is not None
         return has_policy and self.has_been_ready and self._error is None
 
     def covers(self, end: Exit) -> bool:
         """Return whether the policy restarts a process that has ended like this by itself."""
-        return self.is_active and (end.status != 0 or restart_policy_of(self._node.program) == "always")
+        return self.is_active and (end.status != 0 or self._node.spec.restart == "always")
 
     def will_replace(self, process: Process) -> bool:
         """Return whether a process has exited by itself, and gets a successor."""
@@ -88,8 +87,8 @@ class NodeRestarts:
         """Begin to apply the policy. A node without a server has exited when its main process has."""
         node = self._node
         self.has_been_ready = True
-        if self.is_active and self._examined_program is not node.program:
-            self._examined_program = node.program
+        if self.is_active and self._examined_spec is not node.spec:
+            self._examined_spec = node.spec
             self._runs_in_foreground = not has_server and linux.is_running(node.process.pid)
             self._supervise()
 
@@ -111,7 +110,7 @@ class NodeRestarts:
         self._due_at = monotonic() + self._delay_real_s
         self._delay_real_s = min(2 * self._delay_real_s, DELAY_MAX_REAL_S)
         self._unsummarized_exit = end
-        self._is_unprobed = not node.links.uses_namespaces and protocol.has_port(node.program)
+        self._is_unprobed = not node.links.uses_namespaces and node.spec.has_port
         self._exited = node.process
         node.disturbed = True
         node.clock.on_exit()
@@ -185,7 +184,7 @@ class NodeRestarts:
         node.process.earlier_restarts = self._count
         if not self.is_active:
             return
-        if self._runs_in_foreground and self._examined_program is node.program:
+        if self._runs_in_foreground and self._examined_spec is node.spec:
             node.process.end_with_main()
         if self._thread is None:
             self._thread = Thread(target=self._run, name="cutheal-restarts", daemon=True)

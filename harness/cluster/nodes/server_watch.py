@@ -18,7 +18,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import NamedTuple
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.processes import Process
 from cutheal.harness.machine.processes.process_status import (

@@ -6,16 +6,15 @@ A readiness check yields a `View` of the node's state, or a string that says why
 from collections.abc import Callable
 from typing import TypeVar
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt, excerpt_of_lines
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.addresses import wrong_address_hint
 from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.machine.logs.watched_logs import WatchedLogs
-from cutheal.harness.programs.external import ExternalProgram
-from cutheal.harness.programs.forms import Command, Function, Wsgi
-from cutheal.harness.programs.protocol import Program, Rejection, View
-from cutheal.harness.programs.readiness import LogLine, TcpOpen, unmet
+from cutheal.harness.plan.cluster_plan import ClusterPlan
+from cutheal.harness.plan.node_spec import NodeSpec
+from cutheal.harness.programs.protocol import Rejection, View
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt, excerpt_of_lines
 
 T = TypeVar("T")
 
@@ -28,9 +27,9 @@ FIRST_PROGRESS_REAL_S = 10.0
 LOG_TAIL_LINES = 5
 
 
-def boot_timeout_s(program: Program, time_scale: float) -> float:
-    """Return the number of scaled seconds that a node has to become ready."""
-    return READY_WITHIN_S if program.boot_real_s is None else program.boot_real_s / time_scale
+def boot_timeout_s(nodes: NodeSpec | ClusterPlan, time_scale: float) -> float:
+    """Return the number of scaled seconds that a node, or any node of a plan, has to become ready."""
+    return READY_WITHIN_S if nodes.boot_real_s is None else nodes.boot_real_s / time_scale
 
 
 def with_progress(
@@ -66,11 +65,11 @@ def boot_timeout_hint(node: NodeState, view: View | str, within_s: float) -> str
     """Return lines to append to the message of a wait for a node's start, with the remedies that suit it."""
     if isinstance(view, Rejection):
         return "\nthe node is up, but rejects that request; correct the path, or the route that serves it"
-    program = node.program
+    spec = node.spec
     hints = [_readiness_hint(node, view)]
     # A test's own wait may have a shorter deadline, which `boot_real_s=` does not change.
-    if program.boot_real_s and within_s >= boot_timeout_s(program, node.log.timeouts.time_scale):
-        limit = f"it has {program.boot_real_s:g} s to start"
+    if spec.boot_real_s and within_s >= boot_timeout_s(spec, node.log.timeouts.time_scale):
+        limit = f"it has {spec.boot_real_s:g} s to start"
         if node.part:
             hints.append(f"{limit}, which is the boot_real_s= in the description of {node.part}")
         else:
@@ -80,20 +79,10 @@ def boot_timeout_hint(node: NodeState, view: View | str, within_s: float) -> str
 
 def _readiness_hint(node: NodeState, view: View | str) -> str | None:
     """Return why this kind of node may fail its readiness check although nothing is wrong with it."""
-    program = node.program
-    if not isinstance(program, ExternalProgram) or node.part:
+    hint = node.spec.readiness_hint
+    if hint is None or node.part or view != hint.unmet or wrong_address_hint(node):
         return None
-    runs, check = program.runs, program.ready
-    if not isinstance(check, TcpOpen | LogLine) or view != unmet(check) or wrong_address_hint(node):
-        return None
-    if isinstance(check, LogLine):
-        is_unbuffered = isinstance(runs, Wsgi | Function)
-        return None if is_unbuffered else "if it buffers its output, run it as `stdbuf -oL COMMAND`"
-    if isinstance(runs, Wsgi):
-        return "a Wsgi node listens only after its factory has returned the application"
-    if program.ports.get("") or (isinstance(runs, Command) and runs.names_its_port):
-        return None
-    return 'if it does not listen on a port, use ready=LogLine("...")'
+    return hint.text
 
 
 def summarize_view(view: View | str) -> str:

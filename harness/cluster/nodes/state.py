@@ -6,7 +6,7 @@ from pathlib import Path
 from threading import Event, Lock
 from typing import TYPE_CHECKING, NamedTuple
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.client import NodeClient
 from cutheal.harness.cluster.nodes.clock import NodeClock
 from cutheal.harness.faults.active import FaultCallback
@@ -16,9 +16,9 @@ from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.machine.processes import Process
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.interface import Network
-from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.protocol import Program
-from cutheal.harness.programs.system import group_of, part_of, program_of
+from cutheal.harness.plan.group import Part
+from cutheal.harness.plan.node_spec import NodeSpec
+from cutheal.harness.programs.node_plan import NodePlan
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.nodes.disk import NodeDisk
@@ -48,7 +48,7 @@ class NodeState:
     def __init__(
         self,
         plan: NodePlan,
-        cluster_program: Program,
+        spec: NodeSpec,
         links: Network,
         log: NodeLog,
         on_fault: FaultCallback,
@@ -81,10 +81,8 @@ class NodeState:
         self.maintenance_times: set[float] = set()  # of the changes of state that are cutheal's own work
         self.local_plan = plan
         """The configuration with the addresses that apply inside the node's own namespace."""
-        self.program = program_of(cluster_program, plan.name)
-        self.part = part_of(cluster_program, plan.name)  # the whole system that it belongs to, if any
-        self.group = group_of(cluster_program, plan.name)
-        """The nodes whose data must agree with this one's have the same group, even after an upgrade."""
+        self.specs = [spec]
+        """What the node has run, in order. Each upgrade adds one."""
         self.wipe_times: set[float] = set()  # of the changes of state after which its data was removed
         self.upgrade_times: list[float] = []
         """The CLOCK_MONOTONIC times at which the node's program was replaced."""
@@ -103,6 +101,16 @@ class NodeState:
         """The CLOCK_MONOTONIC time just before each fault of the cluster, and the end of the log then."""
         self.log_searches: dict[str, LogFollower | None] = {}
         """The ongoing search for each pattern of `has_logged`, or None once it has been found."""
+
+    @property
+    def spec(self) -> NodeSpec:
+        """What the node runs now."""
+        return self.specs[-1]
+
+    @property
+    def part(self) -> Part | None:
+        """The whole system that it belongs to, if any."""
+        return self.spec.part
 
     @property
     def condition(self) -> ProcessState:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from cutheal.excerpt import join_words
+from cutheal.output.excerpt import join_words
 
 SCENARIOS_BY_KIND = {
     "partitions": ("partition", "crash_in_partition", "long_partition"),

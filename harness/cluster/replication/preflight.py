@@ -5,7 +5,6 @@ from contextlib import closing, nullcontext
 from functools import partial
 from typing import Any
 
-from cutheal.excerpt import excerpt, join_words
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.checkers.operation import frozen
@@ -19,6 +18,7 @@ from cutheal.harness.cluster.replication.rules.stories import Story
 from cutheal.harness.cluster.replication.store.checked_store import CALL
 from cutheal.harness.cluster.replication.store.leadership import Leadership
 from cutheal.harness.workload.workload import Indeterminate, Refused
+from cutheal.output.excerpt import excerpt, join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -6,12 +6,18 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import cast
 
-from cutheal.excerpt import join_words
 from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.model_registry import EVENTUAL
+from cutheal.harness.cluster.check_log import Checks
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.checks.replicas import Replicas, poll_until, why_not_whole
-from cutheal.harness.cluster.checks.store_choice import Connect, StoreArguments, StoreChoice, choose_store
+from cutheal.harness.cluster.checks.store_choice import (
+    Connect,
+    StoreArguments,
+    StoreChoice,
+    as_list,
+    choose_store,
+)
 from cutheal.harness.cluster.crash_points.node_restarts import require_own_disks
 from cutheal.harness.cluster.crash_points.selection import WHOLE, PointSelection
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
@@ -36,10 +42,11 @@ from cutheal.harness.cluster.replication.store.checked_store import CALL, Checke
 from cutheal.harness.cluster.replication.timing import Timing
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.cluster.waiting.waits import NodeDied
-from cutheal.harness.programs.protocol import Capability, Unsupported, require
+from cutheal.harness.programs.protocol import Capability, Capable, Unsupported, require
 from cutheal.harness.programs.replicated_store import FUNCTIONS
 from cutheal.harness.workload.clients import FunctionClient, Functions, Store
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
+from cutheal.output.excerpt import join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -68,6 +75,7 @@ class ReplicationPlan:
     refills: bool | None = None
     budget_real_s: float | None = None
     part: tuple[int, int] = WHOLE
+    replicas: Sequence[Node | str] = ()
     backlog_keys: int = BACKLOG_KEYS
 
 
@@ -118,7 +126,7 @@ def _choose_store(parts: ClusterParts, plan: ReplicationPlan) -> StoreChoice:
             expected = "the functions write=, delete= and read="
             raise ValueError(f"{CALL}: expected {expected}, got {name}={function!r}")
     arguments = StoreArguments(
-        EVENTUAL, plan.store, plan.nodes, plan.connect, plan.functions, is_replication=True
+        EVENTUAL, plan.store, plan.nodes, plan.connect, plan.functions, plan.replicas, is_replication=True
     )
     choice = choose_store(parts.deployment, arguments)
     if missing := [f"{name}=" for name in FUNCTIONS if name not in choice.functions]:
@@ -179,9 +187,9 @@ def _open(
     finally:
         verdict.result.keys = len(keys.stories)
         parts.observations.extend(verdict.conclude(has_raised=has_raised))
-        parts.replication_rows.append(verdict.row)
+        parts.result_rows.append(verdict.row)
         if verdict.result.verdict != "not applicable":
-            parts.checked_at = timing.began
+            parts.features[Checks].latest_began = timing.began
 
 
 def _describe_store(parts: ClusterParts, plan: ReplicationPlan, choice: StoreChoice) -> CheckedStore:
@@ -211,7 +219,10 @@ def _require_fit(parts: ClusterParts, scenario: str, nodes: Sequence[Node]) -> N
         )
     for capability in BY_NAME[scenario].needs:
         is_of_cluster = capability is Capability.DIAL_MAP
-        for program in [parts.deployment.spec.program] if is_of_cluster else [node.program for node in nodes]:
+        programs: list[Capable] = (
+            [parts.deployment.plan] if is_of_cluster else [node.program for node in nodes]
+        )
+        for program in programs:
             require(program, capability, f"{CALL}({scenario!r})")
     if obstacle := why_not_whole(parts, nodes):
         raise Unsupported(f"{obstacle}; call cluster.restore() first", call=CALL)
@@ -229,12 +240,16 @@ def _are_our_own(plan: ReplicationPlan, store: CheckedStore) -> bool:
 
 def _describe_arguments(plan: ReplicationPlan) -> list[str]:
     """Return the arguments that are plain values, and that differ from their defaults."""
-    listed = [plan.nodes] if isinstance(plan.nodes, str | Node) else plan.nodes
+
+    def names(nodes: Sequence[Node | str] | Node) -> list[str] | None:
+        return [node.name if isinstance(node, Node) else node for node in as_list(nodes)] or None
+
     values = {
         "conflicts": plan.conflicts,
         "durable": plan.durable,
         "refills": plan.refills,
-        "nodes": [node.name if isinstance(node, Node) else node for node in listed] or None,
+        "nodes": names(plan.nodes),
+        "replicas": names(plan.replicas),
         "for_s": plan.for_s,
         "within_s": plan.within_s,
         "budget_real_s": plan.budget_real_s,

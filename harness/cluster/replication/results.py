@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass, field
 
-from cutheal.verdicts import Case, Observation, Rating, decide
+from cutheal.harness.cluster.features import ResultRow
+from cutheal.outcomes.verdicts import Case, Observation, Rating, decide
 
 
 class CannotGoOn(Exception):
@@ -79,10 +80,11 @@ class ResultBuilder:
         return [found._replace(text=f"{result.scenario}: {found.text}") for found in observed]
 
     @property
-    def row(self) -> list[str]:
-        """The cells of the check in the summary's table."""
+    def row(self) -> ResultRow:
+        """The row of the check in the summary's table."""
         result, verdict, failure = self.result, self.result.verdict, self.failure or ""
         if failure and self.has_scenario_passed:
             verdict += " after the scenario"
         acknowledged = f"{result.acknowledged} of {result.sent}"
-        return [result.scenario, verdict, str(result.keys), acknowledged, self.longest_fault, failure]
+        cells = [result.scenario, verdict, str(result.keys), acknowledged, self.longest_fault]
+        return ResultRow("replication", cells, failure)

@@ -38,7 +38,7 @@ from cutheal.harness.cluster.replication.rules.stories import (
 )
 from cutheal.harness.cluster.replication.staging.stage import REPLICATION_ATTEMPT, Round, Stage
 from cutheal.harness.programs.protocol import Capability
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

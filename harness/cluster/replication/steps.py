@@ -22,7 +22,7 @@ from cutheal.harness.cluster.replication.rules.stories import LAST_DELETE
 from cutheal.harness.cluster.replication.scenarios import BY_NAME, RESTARTS, Scenario
 from cutheal.harness.cluster.replication.staging.stage import Round, Stage
 from cutheal.harness.cluster.replication.store.data_files import has_data_files
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from math import isclose
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.progress import Progress
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too

@@ -9,10 +9,10 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.faults.catalog import AtLogLine
 from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.faults.scheduled import ScheduledFault
+from cutheal.output.excerpt import pluralize
 
 
 class EarlierRun(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

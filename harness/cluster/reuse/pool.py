@@ -1,4 +1,4 @@
-"""A pool of at most one idle cluster, which the next test of the session gets if it has the same spec.
+"""A pool of at most one idle cluster, which the next test of the session gets if it has the same plan.
 
 A cluster is kept only if no other worker is waiting for its slots, and it is checked again before it is
 handed out. The previous test's `Cluster` object can no longer close it.
@@ -19,10 +19,10 @@ from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.reuse.modes import AGING, ReuseMode
 from cutheal.harness.cluster.reuse.reset import ClusterReset
 from cutheal.harness.cluster.reuse.search_speed import AcceleratedStarts, SpeedChoice, speed_in_search
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.machine.cpus.slots import Slots
-from cutheal.harness.programs.protocol import View, resets_quickly
+from cutheal.harness.plan.cluster_plan import ClusterPlan
+from cutheal.harness.programs.protocol import Capability, View
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.reuse.search_reuse import SearchReuse
@@ -67,17 +67,17 @@ class ClusterPool:
         self, deployment: Deployment, views: Mapping[str, View], boot_real_s: float, keys: CheckedKeys
     ) -> "ClusterReset | SearchReuse":
         """Return the strategy that will prepare a newly started cluster for the next test."""
-        if not self._accepts_unreset_cluster or resets_quickly(deployment.spec.program):
+        if not self._accepts_unreset_cluster or _resets_quickly(deployment.plan):
             return ClusterReset(deployment, views, keys)
         from cutheal.harness.cluster.reuse.search_reuse import SearchReuse  # noqa: PLC0415 - optional part
 
         return SearchReuse(deployment, boot_real_s, keys)
 
-    def search_speed(self, spec: ClusterSpec, time_scale: float) -> SpeedChoice:
+    def search_speed(self, plan: ClusterPlan, time_scale: float) -> SpeedChoice:
         """Return the speed at which a search runs the nodes of a test that has not set one."""
         if (age := AGING.age_to_reproduce) is not None:
             return SpeedChoice(age.speed if age.speed > 1 else None, "the run that failed had this speed")
-        choice = speed_in_search(spec, time_scale)
+        choice = speed_in_search(plan, time_scale)
         if choice.speed is None:
             return choice
         if self.keeps_speed_because is not None:
@@ -117,12 +117,12 @@ class ClusterPool:
             self._idle = replace(pooled, mode=mode, release=pooled.release.pop_all())
             return None
 
-    def take(self, spec: ClusterSpec, speed: float, environment: Mapping[str, str]) -> PooledCluster | None:
+    def take(self, plan: ClusterPlan, speed: float, environment: Mapping[str, str]) -> PooledCluster | None:
         """Return the idle cluster if it matches and is still intact. Otherwise close it and return None."""
         pooled = self._idle
         if pooled is None:
             return None
-        matches = pooled.deployment.spec == spec and pooled.deployment.speed == speed
+        matches = pooled.deployment.plan.origin == plan.origin and pooled.deployment.speed == speed
         matches = matches and pooled.deployment.suits(environment)
         is_acceptable = self._accepts_unreset_cluster or isinstance(pooled.reset, ClusterReset)
         if not matches or not is_acceptable or pooled.reset.health_problem():
@@ -136,3 +136,7 @@ class ClusterPool:
         pooled, self._idle = self._idle, None
         if pooled is not None:
             pooled.release.close()
+
+
+def _resets_quickly(plan: ClusterPlan) -> bool:
+    return Capability.RESET in plan.capabilities and all(spec.resets_quickly for spec in plan.specs)

@@ -11,8 +11,7 @@ from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, LinkServerRefused
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
-from cutheal.harness.programs.protocol import Capability, View, calls_all_it_sees, have_equal_data
-from cutheal.harness.programs.system import program_of
+from cutheal.harness.programs.protocol import Capability, View, have_equal_data
 
 RESET_ERRORS = (
     LinkServerRefused,
@@ -34,8 +33,8 @@ class ClusterReset:
     def __init__(self, deployment: Deployment, views: Mapping[str, View], keys: CheckedKeys) -> None:
         self._deployment = deployment
         self._keys = keys
-        self._program = deployment.spec.program
-        self._errors: tuple[type[Exception], ...] = (*RESET_ERRORS, *self._program.no_answer)
+        self._plan = deployment.plan
+        self._errors: tuple[type[Exception], ...] = (*RESET_ERRORS, *self._plan.no_answer)
         self._initial_views = views
         self._members = tuple(sorted(node.address for node in deployment.nodes))
         self._log_marks = {node.name: node.log.last_complete_line_offset() for node in deployment.nodes}
@@ -49,7 +48,7 @@ class ClusterReset:
             self._wait_until_none("all nodes to be empty", self._try_reset)
         except self._errors as error:
             return str(error) or type(error).__name__
-        if not self._deployment.spec.variant.why_no_leader:  # Its leader is read from the logs.
+        if not self._plan.why_no_leader:  # Its leader is read from the logs.
             nodes = self._deployment.nodes
             for node in nodes:
                 self._deployment.role_logs.prepare_truncation(node, nodes, self._log_marks[node.name])
@@ -76,9 +75,10 @@ class ClusterReset:
         """Return the reasons against reuse that are known without querying the nodes, or None."""
         if self._deployment.is_closed:  # Its directory is gone.
             return "it is closed"
-        nodes, why_no_reset = self._deployment.nodes, self._deployment.spec.variant.why_no_reset
+        nodes = self._deployment.nodes
+        why_no_reset = next(filter(None, (spec.variant.why_no_reset for spec in self._plan.specs)), "")
         checks = {
-            f"{self._program.name} cannot be reset": Capability.RESET not in self._program.capabilities,
+            f"{self._plan.name} cannot be reset": Capability.RESET not in self._plan.capabilities,
             why_no_reset: bool(why_no_reset),
             "a node was killed, paused or restarted, or exited": any(map(_is_disturbed, nodes)),
             "what a cut delayed may still arrive": self._deployment.links.may_still_arrive,
@@ -93,7 +93,7 @@ class ClusterReset:
 
     def _try_reset(self) -> str | None:
         for node in self._deployment.nodes:
-            if problem := self._program.begin_again(node):
+            if problem := node.program.begin_again(node):
                 return f"{node.name}: {problem}"
         return self._differences()
 
@@ -118,12 +118,9 @@ def self_verified_links(deployment: Deployment) -> set[str]:
 
     Some programs consider a peer healthy only after a request to it has succeeded, which verifies that link.
     """
-    program = deployment.spec.program
-    return {
-        link.name
-        for link in deployment.links.links
-        if link.channel is Channel.PEER and calls_all_it_sees(program_of(program, link.source))
-    }
+    links = deployment.proxies.links if deployment.proxies else ()
+    peer_links = (link for link in links if link.channel is Channel.PEER)
+    return {link.name for link in peer_links if deployment.plan.spec_of(link.source).calls_all_it_sees}
 
 
 def _is_disturbed(node: Node) -> bool:

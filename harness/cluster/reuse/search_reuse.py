@@ -27,8 +27,7 @@ from cutheal.harness.machine.processes import LauncherDied, ProcessDied, Process
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.network.namespaces.namespace_network import NamespaceNetwork
-from cutheal.harness.programs.protocol import Capability, Unsupported, names_of_container
-from cutheal.harness.programs.system import program_of
+from cutheal.harness.programs.protocol import Capability, Unsupported
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.cluster import Cluster
@@ -69,7 +68,7 @@ class SearchReuse:
         self._deployment = deployment
         self._within_s = max(1.0, boot_real_s) / deployment.timeouts.time_scale
         """Waiting longer than this would be slower than starting a new cluster."""
-        self._boot_within_s = boot_timeout_s(deployment.spec.program, deployment.timeouts.time_scale)
+        self._boot_within_s = boot_timeout_s(deployment.plan, deployment.timeouts.time_scale)
         self._snapshot_dir = deployment.directory / "first-data"
         self._earlier = _EARLIER_RUNS[deployment] = []
         if AGING.age_to_reproduce is None:
@@ -131,15 +130,14 @@ class SearchReuse:
 
         Return why that is impossible, or None on success.
         """
-        deployment, program = self._deployment, self._deployment.spec.program
-        programs = [program_of(program, node.name) for node in deployment.nodes]
-        if deployment.spec.disk or any(map(names_of_container, programs)):
+        deployment, plan = self._deployment, self._deployment.plan
+        if plan.disk or any(spec.container for spec in plan.specs):
             return "its data is on separate disks or in containers"
-        if any(step.form for step in deployment.start_plan):
+        if any(step.form for step in plan.start_steps):
             return "what form= has done may not be in the nodes' data"
         needed = {Capability.PAUSE, Capability.KILL, Capability.RESTART}
-        if not all(needed <= node_program.capabilities for node_program in programs):
-            return f"{program.name} cannot be restarted"
+        if not all(needed <= spec.program.capabilities for spec in plan.specs):
+            return f"{plan.name} cannot be restarted"
         try:
             for node in deployment.nodes:
                 node.pause()
@@ -167,7 +165,7 @@ class SearchReuse:
         for node in nodes:
             node.log.cut_back(Mark(0))
             node.lifecycle.restore_data(self._node_snapshot_dir(node.name))
-        plan = self._deployment.start_plan
+        plan = self._deployment.plan.start_steps
         for step in plan:
             if not step.needs_ready:
                 self._deployment.node(step.names[0]).injector.start_again()

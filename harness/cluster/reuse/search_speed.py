@@ -3,9 +3,7 @@
 from pathlib import Path
 from typing import NamedTuple
 
-from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.programs.protocol import names_of_container, shortest_timeout_s, uses_netns
-from cutheal.harness.programs.system import program_of
+from cutheal.harness.plan.cluster_plan import ClusterPlan
 
 MIN_TIMEOUT_REAL_S = 0.5
 """Acceleration must not make a node's timeout shorter than this, because a search loads the machine."""
@@ -45,14 +43,14 @@ class AcceleratedStarts:
         return attempts.count(_FAILED) > attempts.count(_STARTED)
 
 
-def speed_in_search(spec: ClusterSpec, time_scale: float) -> SpeedChoice:
+def speed_in_search(plan: ClusterPlan, time_scale: float) -> SpeedChoice:
     """Return the highest speed that is safe for a cluster whose test has not set one."""
-    if obstacle := _obstacle(spec, time_scale):
+    if obstacle := _obstacle(plan, time_scale):
         return SpeedChoice(None, obstacle)
-    timeout_s = shortest_timeout_s(spec.program)
+    timeout_s = plan.timeout_s
     speed = int(timeout_s / MIN_TIMEOUT_REAL_S)
-    if spec.max_speed < min(speed, MAX_SPEED):
-        return SpeedChoice(spec.max_speed if spec.max_speed > 1 else None, "the system allows no more")
+    if plan.max_speed < min(speed, MAX_SPEED):
+        return SpeedChoice(plan.max_speed if plan.max_speed > 1 else None, "the system allows no more")
     if speed < 2:
         return SpeedChoice(None, f"the program's timeout_s={timeout_s:g} is too short to accelerate it")
     if speed < MAX_SPEED:
@@ -60,12 +58,12 @@ def speed_in_search(spec: ClusterSpec, time_scale: float) -> SpeedChoice:
     return SpeedChoice(MAX_SPEED, "a search goes no faster unless the test sets speed=")
 
 
-def _obstacle(spec: ClusterSpec, time_scale: float) -> str | None:
+def _obstacle(plan: ClusterPlan, time_scale: float) -> str | None:
     if time_scale != 1:
         return f"the test runs at time scale {time_scale:g}"
-    if not uses_netns(spec.program):
+    if not plan.netns:
         return "only programs with netns=True can be accelerated"
-    if any(names_of_container(program_of(spec.program, name)) for name in spec.names):
+    if any(spec.container for spec in plan.specs):
         return "containers are accelerated only if the test sets speed="
     from cutheal.harness.machine.clocks.dilation import dilation_problem  # noqa: PLC0415 - optional part
 

@@ -4,14 +4,14 @@ import os
 from collections import Counter
 from collections.abc import Iterator
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.drills.verdict.observations import SUBPROCESS, TEST_PROCESS, OpenConnection
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.machine.sockets.sockets import ESTABLISHED, SocketTable, inodes_of
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
 from cutheal.harness.network.namespaces.hosts.hosts import Hosts
 from cutheal.harness.network.namespaces.switch_faults import switch_must_respond
-from cutheal.harness.programs.part import Part
+from cutheal.harness.plan.group import Part
 
 
 class ClientTraffic:
@@ -22,7 +22,7 @@ class ClientTraffic:
         self._nodes = roster.nodes_of(part)
         self._forwarder = links.forwarder_of(self._nodes[0].name, str(part))
         self._hosts = links.require_hosts(str(part)) if links.uses_namespaces else None
-        self._own = {name: roster.own_connections[name] for name in part.programs}
+        self._own = {name: roster.own_connections[name] for name in part.members}
         self._has_half_open = False
         self.do_hosts_use_primary_address = part.needs_operator
         """Packets do not show by which name a host has found a node. Other systems have smarter clients."""

@@ -5,14 +5,15 @@ from contextlib import nullcontext
 from enum import StrEnum
 from math import inf
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
+from cutheal.harness.cluster.check_log import Histories
 from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.leaders.leader_finder import AmbiguousLeader
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
-from cutheal.harness.cluster.systems.failover_audit import FailoverAudit, PastFailover
+from cutheal.harness.cluster.systems.failover_audit import FailoverAudit, Failovers, PastFailover
 from cutheal.harness.cluster.systems.formation import Formation, NotYet
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.active import ActiveFault
@@ -20,7 +21,8 @@ from cutheal.harness.faults.catalog import SwitchOver
 from cutheal.harness.faults.cause import maintenance
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
-from cutheal.harness.programs.part import Part
+from cutheal.harness.plan.cluster_plan import ClusterPlan
+from cutheal.harness.plan.group import Part
 from cutheal.harness.programs.protocol import Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -85,7 +87,7 @@ class Failover:
         new = self.replace(old, audit.on_return if audit else lambda: None)
         if audit:
             audit.on_successor()
-        self._cluster.failovers.append(
+        self._cluster.features[Failovers].past.append(
             PastFailover(
                 old=old.name,
                 new=new.name,
@@ -127,7 +129,7 @@ class Failover:
     def _begin_audit(self, old: Node) -> FailoverAudit | None:
         traffic = ClientTraffic(self._roster, self._formation.part) if self._formation else None
         return (
-            FailoverAudit(traffic, old.name, self._cluster.was_recording)
+            FailoverAudit(traffic, old.name, self._cluster.features[Histories].was_recording)
             if traffic and traffic.is_known
             else None
         )
@@ -244,7 +246,7 @@ class Failover:
         if target is None and len(self._roster.systems) > 1:
             raise several_systems(list(self._roster.systems), "fail_over()")
         parts = [part for key, part in self._roster.systems.items() if target in (None, key)]
-        names = list(parts[0].programs) if parts else self._waits.names_of(None)
+        names = list(parts[0].members) if parts else self._waits.names_of(None)
         self._cluster.leaders.require(CALL, names)
         groups = self._cluster.leaders.candidates(names)
         if len(groups) > 1:
@@ -286,18 +288,17 @@ class Failover:
 
 def step_timeout_s(cluster: ClusterParts) -> float:
     """Return the scaled seconds that each step of a failover or a drill gets by default."""
-    return ELECTION_WITHIN_S + boot_timeout_s(cluster.deployment.spec.program, cluster.time_scale)
+    return ELECTION_WITHIN_S + boot_timeout_s(cluster.deployment.plan, cluster.time_scale)
 
 
-def only_system(parts: ClusterParts, member: str, remedy: str = "use node.address instead") -> Part:
+def only_system(plan: ClusterPlan, member: str, remedy: str = "use node.address instead") -> Part:
     """Return the system that a member of `Cluster` means. Raises Unsupported unless there is just one."""
-    systems = parts.deployment.systems or parts.deployment.systems_of_one_program()
-    if len(systems) > 1:
-        raise several_systems(list(systems), member)
-    if not systems:
-        reason = f"only a system such as those in cutheal.systems has this; {remedy}"
-        raise Unsupported(reason, call=f"cluster.{member}")
-    return next(iter(systems.values()))
+    if len(plan.parts) > 1:
+        raise several_systems(list(plan.parts), member)
+    if part := next(iter(plan.parts.values()), None) or plan.implied_part():
+        return part
+    reason = f"only a system such as those in cutheal.systems has this; {remedy}"
+    raise Unsupported(reason, call=f"cluster.{member}")
 
 
 def several_systems(keys: Sequence[str], member: str) -> Unsupported:

@@ -4,15 +4,16 @@
 a partition does not apply to the test's own connections, so a client there may never leave the old leader.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
+from cutheal.harness.cluster.features import Feature
 from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
-from cutheal.verdicts import Case, Observation
+from cutheal.outcomes.verdicts import Case, Observation
 
 MOVES_ON_WITHIN_REAL_S = 1.0
 """A client that goes through a list of servers tries the next one this soon after it has rejected one."""
@@ -128,3 +129,20 @@ class PastFailover:
         return (
             [Observation(Case.DETAIL if self.is_scheduled else Case.IDLE_FAULT, text)] if self.doubt else []
         )
+
+
+class Failovers(Feature):
+    """The failovers that have succeeded."""
+
+    def __init__(self) -> None:
+        self.past: list[PastFailover] = []
+
+    def review(self, since: float, *, has_passed: bool) -> Iterator[Observation]:  # noqa: ARG002
+        """Yield each failover that has not tested the clients of the test."""
+        for failover in self.past:
+            with suppress(LinkServerDied):  # That fails the test by itself.
+                yield from failover.settle(since)
+
+    def before_close(self) -> Iterator[Observation]:
+        """Yield each failover that no test has reviewed, and that has tested no client."""
+        return self.review(0.0, has_passed=True)

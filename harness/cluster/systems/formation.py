@@ -4,14 +4,14 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeVar
 
-from cutheal.coroutines import resolve_awaitable
+from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.faults.cause import maintenance
 from cutheal.harness.machine.logs.logs import Mark
-from cutheal.harness.programs.part import Part
+from cutheal.harness.plan.group import Part
 from cutheal.harness.programs.protocol import ProgramError
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -28,7 +28,7 @@ class Formation:
 
     def __init__(self, roster: Roster, leaders: LeaderFinder, part: Part) -> None:
         self._leaders = leaders
-        self._no_answer = roster.spec.program.no_answer
+        self._no_answer = roster.plan.no_answer
         self.part = part
         self.nodes = roster.nodes_of(part)
 
@@ -84,9 +84,7 @@ class Formation:
         """Return the node for the primary address: the leader or, without one, a node that is healthy."""
         if self.part.voters:
             return self._leaders.survey(self.part.voters, from_test_thread=False).leader
-        serving = (
-            node for node in self._leaders.connected(self.nodes) if self.part.serves_clients(node.name)
-        )
+        serving = (node for node in self._leaders.connected(self.nodes) if node.name in self.part.writers)
         candidates = sorted(
             (node for node in serving if node.is_running), key=lambda node: node.name != current
         )

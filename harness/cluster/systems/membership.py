@@ -1,6 +1,6 @@
 """Brings a node back into its whole system after a wipe or an upgrade."""
 
-from cutheal.coroutines import resolve_awaitable
+from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
@@ -8,7 +8,7 @@ from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.systems.formation import Formation
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.cause import in_maintenance, maintenance
-from cutheal.harness.programs.part import Part
+from cutheal.harness.plan.group import Part
 from cutheal.harness.programs.protocol import Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -48,4 +48,4 @@ class SystemMembership:
 
     @property
     def _within_s(self) -> float:
-        return boot_timeout_s(self._node.program, self._roster.timeouts.time_scale)
+        return boot_timeout_s(self._node.state.spec, self._roster.timeouts.time_scale)

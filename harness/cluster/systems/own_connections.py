@@ -20,7 +20,7 @@ from operator import attrgetter
 from typing import Any
 from weakref import WeakValueDictionary
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.host_sockets import is_own_call
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
 from cutheal.harness.network.namespaces.hosts.bypass import ACCEPTED_WITHIN_REAL_S

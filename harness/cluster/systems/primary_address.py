@@ -4,7 +4,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.network.forwarding.forwarded_primary import Primary
 from cutheal.harness.network.interface import Forwarder
 from cutheal.harness.programs.distributed import HostPort

@@ -3,7 +3,7 @@
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.failover import step_timeout_s
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.programs.part import Part
+from cutheal.harness.plan.group import Part
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -11,8 +11,8 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.failover import Failover
 from cutheal.harness.cluster.systems.primary_address import PrimaryAddress
+from cutheal.harness.plan.group import Part
 from cutheal.harness.programs.distributed import HostPort
-from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too

@@ -4,10 +4,11 @@ import os
 import select
 import threading
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import Protocol
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
+from cutheal.harness.cluster.features import Feature
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.cause import caused_by
@@ -191,3 +192,19 @@ class ArmedFault:
         if self._is_active:
             self._is_active = False
             self._action.end()
+
+
+class ArmedFaults(Feature):
+    """The faults that a test has tied to an event."""
+
+    def __init__(self) -> None:
+        self.waiting: list[ArmedFault] = []
+
+    def disarm(self, *, requires_events: bool) -> None:
+        """Disarm all of them. With `requires_events`, raise FaultNotApplied if one has not started."""
+        with ExitStack() as steps:
+            for armed in self.waiting:
+                if requires_events:
+                    steps.callback(armed.require_started)
+                steps.callback(armed.disarm)
+            self.waiting.clear()

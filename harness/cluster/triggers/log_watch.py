@@ -6,10 +6,10 @@ from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
 
-from cutheal.excerpt import excerpt, pluralize
 from cutheal.harness.faults.events import Event
 from cutheal.harness.machine.kernel.linux import writes_in
 from cutheal.harness.machine.logs.logs import LogFile, LogFollower
+from cutheal.output.excerpt import excerpt, pluralize
 
 _INOTIFY_BYTES = 64 * 1024
 _QUOTED_CHARS = 80

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Self
 
-from cutheal.coroutines import ThreadedAsyncContext
+from cutheal.execution.coroutines import ThreadedAsyncContext
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.triggers.armed_fault import ArmedFault
 from cutheal.harness.faults.active import mark_block_exit

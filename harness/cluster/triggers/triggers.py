@@ -9,12 +9,12 @@ from typing import NoReturn
 
 from msgspec import structs
 
-from cutheal.harness.cluster.cut_scope import CutScope, require_switch
+from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.triggers.actions import EVENT_NODE, FaultAction
-from cutheal.harness.cluster.triggers.armed_fault import ArmedFault
+from cutheal.harness.cluster.triggers.armed_fault import ArmedFault, ArmedFaults
 from cutheal.harness.cluster.triggers.log_watch import LogWatch
 from cutheal.harness.cluster.triggers.triggered_fault import TriggeredFault
 from cutheal.harness.faults.catalog import CutOneWay, Isolate, KillNode, PartitionNodes, PauseNode
@@ -25,6 +25,7 @@ from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.faults.selector import make_selector
 from cutheal.harness.faults.topology import one_way
 from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.network.modes import require_switch
 from cutheal.harness.network.namespaces.message_watch import MessageWatch
 from cutheal.harness.network.namespaces.selective_cuts import make_watch
 from cutheal.harness.programs.protocol import Capability, require
@@ -182,7 +183,7 @@ class Triggers:
 
     def __init__(self, cluster: ClusterParts) -> None:
         self._cluster = cluster
-        self._armed = cluster.armed_faults
+        self._armed = cluster.features[ArmedFaults].waiting
 
     def on_log(
         self,

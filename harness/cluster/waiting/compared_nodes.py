@@ -5,7 +5,6 @@ from collections.abc import Sequence
 
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
-from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -26,8 +25,8 @@ class ComparedNodes:
         self._group = self._named or self._variants_of_one_program()
         self.is_one_group = bool(self._group)
         roster.require(_CALL, None if self.is_one_group else Capability.CONVERGENCE)
-        programs = [node.program for node in self._named if isinstance(node.program, ExternalProgram)]
-        if not all(program.data for program in programs) and not all(program.digest for program in programs):
+        specs = [node.state.spec for node in filter(_reports_data, self._named)]
+        if not all(spec.data for spec in specs) and not all(spec.digest for spec in specs):
             raise Unsupported(
                 "data= cannot be compared with digest=; give all nodes the same one", call=_CALL
             )
@@ -48,9 +47,9 @@ class ComparedNodes:
         """Return a line for each node that a successful wait has compared with no other, by its name."""
         lines = {}
         reporting = list(filter(_reports_data, compared)) if self._roster.nodes[1:] else []
-        sizes = Counter(node.state.group for node in reporting)
+        sizes = Counter(node.state.spec.family for node in reporting)
         for node in reporting:
-            if (len(compared) if self.is_one_group else sizes[node.state.group]) == 1:
+            if (len(compared) if self.is_one_group else sizes[node.state.spec.family]) == 1:
                 remedy = f", because no running node has its program; {_remedy(reporting)}"
                 lines[node.name] = (
                     f"{_CALL}() compared {node.name} with no other node{remedy if reporting[1:] else ''}"
@@ -60,7 +59,7 @@ class ComparedNodes:
     def _variants_of_one_program(self) -> list[Node]:
         """If no two nodes share a program, return those whose programs differ only in how they start."""
         nodes = list(filter(_reports_data, self._roster.nodes))
-        if Capability.CONVERGENCE in self._roster.spec.program.capabilities or not nodes:
+        if Capability.CONVERGENCE in self._roster.plan.capabilities or not nodes:
             return []
         if len(nodes) == 1:
             raise Unsupported(
@@ -68,7 +67,7 @@ class ComparedNodes:
                 Capability.CONVERGENCE,
                 call=_CALL,
             )
-        kinds = [[getattr(node.program, field) for field in ("name", "data", "digest")] for node in nodes]
+        kinds = [(node.program.name, node.state.spec.data, node.state.spec.digest) for node in nodes]
         if kinds.count(kinds[0]) < len(kinds):
             raise Unsupported(
                 f"no two nodes have the same program; {_remedy(nodes)}", Capability.CONVERGENCE, call=_CALL
@@ -77,7 +76,8 @@ class ComparedNodes:
 
 
 def _reports_data(node: Node) -> bool:
-    return isinstance(node.program, ExternalProgram) and Capability.CONVERGENCE in node.program.capabilities
+    spec = node.state.spec
+    return bool(spec.data or spec.digest) and Capability.CONVERGENCE in spec.program.capabilities
 
 
 def _remedy(nodes: Sequence[Node]) -> str:

@@ -7,9 +7,9 @@ from operator import and_
 
 from msgspec import Struct, field
 
-from cutheal.excerpt import excerpt_of_lines, excerpts_at_difference, pluralize
 from cutheal.harness.programs.protocol import LogView, View, have_equal_data
 from cutheal.harness.programs.values import entries_of
+from cutheal.output.excerpt import excerpt_of_lines, excerpts_at_difference, pluralize
 
 NodeViews = Mapping[str, View | str]
 """For each node's name, its view, or the reason why it has none. The node's `Program` defines the view."""

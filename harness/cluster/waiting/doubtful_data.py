@@ -3,14 +3,13 @@
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import join_words
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.waiting.convergence import NodeViews
 from cutheal.harness.http.client import HttpClient
-from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.protocol import Capability, View
-from cutheal.verdicts import Case, Observation
+from cutheal.outcomes.verdicts import Case, Observation
+from cutheal.output.excerpt import join_words
 
 _READING_METHODS = ("GET ", "HEAD ", "OPTIONS ")
 
@@ -99,8 +98,7 @@ class DoubtfulData:
 
 
 def _has_data_function(node: Node) -> bool:
-    program = node.program
-    return isinstance(program, ExternalProgram) and bool(program.data) and not program.digest
+    return bool(node.state.spec.data) and not node.state.spec.digest
 
 
 def _has_written(node: Node, since: float) -> bool:

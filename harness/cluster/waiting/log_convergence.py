@@ -8,7 +8,7 @@ comparison then says what it has left out.
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.waiting.convergence import differing_keys
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import DEGRADING_KINDS, CutKind

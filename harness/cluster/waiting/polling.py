@@ -6,14 +6,14 @@ from typing import Generic, TypeAlias, TypeVar
 
 from msgspec import Struct
 
-from cutheal.clock import monotonic
-from cutheal.coroutines import CoroutineTimeout, WrongLoop, resolve_in_test_loop
-from cutheal.differences import differences_if_long
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt
+from cutheal.execution.clock import monotonic
+from cutheal.execution.coroutines import CoroutineTimeout, WrongLoop, resolve_in_test_loop
 from cutheal.harness.machine.waits.interruption import RETRY_REAL_S
 from cutheal.harness.machine.waits.waiting import WithDifferences
 from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
-from cutheal.stacks import describe_blocked
+from cutheal.output.differences import differences_if_long
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt
+from cutheal.output.stacks import describe_blocked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

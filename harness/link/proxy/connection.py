@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
 
-from cutheal.clock import monotonic_ns
+from cutheal.execution.clock import monotonic_ns
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, EffectKind, Effects, Stream, combine_effects, on_stream
 from cutheal.harness.link.proxy.active_rule import ActiveRule

@@ -18,7 +18,7 @@ from typing import Self
 
 from msgspec import Struct
 
-from cutheal.clock import SPEED_MAX, Pace
+from cutheal.execution.clock import SPEED_MAX, Pace
 from cutheal.harness.machine.clocks.skew import CannotSetClock, ClockShift, memory_access_error
 from cutheal.harness.machine.clocks.yama import ptrace_advice, traceable_by_descendants
 from cutheal.harness.machine.containers.engine import run_captured

@@ -15,9 +15,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cutheal.errors import CuthealError
 from cutheal.harness.machine.clocks.yama import ptrace_advice
 from cutheal.harness.machine.platforms import why_linux_on_x86_is_needed
+from cutheal.outcomes.errors import CuthealError
 
 WHY_NO_SKEW = why_linux_on_x86_is_needed("clock skew")
 CAN_SET_CLOCKS = WHY_NO_SKEW is None

@@ -20,8 +20,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from cutheal.errors import CuthealError
 from cutheal.harness.machine.platforms import why_linux_is_needed
+from cutheal.outcomes.errors import CuthealError
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

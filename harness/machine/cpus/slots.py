@@ -16,9 +16,9 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
-from cutheal.clock import monotonic
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.waits.waiting import wait_for
+from cutheal.outcomes.errors import CuthealError
 
 WAIT_TIMEOUT_REAL_S = 600.0
 """A wait this long means that the holder of the slots hangs."""

@@ -11,7 +11,7 @@ import time
 from collections import deque
 from typing import NamedTuple, Self
 
-from cutheal.clock import is_virtual, monotonic
+from cutheal.execution.clock import is_virtual, monotonic
 
 THREAD_NAME = "cutheal-stall-canary"
 """The name of the threads that watch the machine for as long as any cluster is open."""

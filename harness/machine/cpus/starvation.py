@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from cutheal.clock import is_virtual, monotonic
+from cutheal.execution.clock import is_virtual, monotonic
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.cpus.stall_canary import THREAD_NAME
 from cutheal.harness.machine.kernel import linux

@@ -21,9 +21,9 @@ from typing import IO
 
 from msgspec import Struct, json
 
-from cutheal.errors import CuthealError
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.platforms import why_linux_on_x86_is_needed
+from cutheal.outcomes.errors import CuthealError
 
 INSTALL_COMMAND = "cutheal deterministic install"
 VARIABLE = "CUTHEAL_EXACT_KERNEL"

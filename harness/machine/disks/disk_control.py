@@ -8,13 +8,13 @@ from threading import Lock
 import msgspec
 from msgspec import Struct
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.faults.active import ActiveFault, FaultCallback, record_instant_fault
 from cutheal.harness.faults.catalog import InjectDiskFault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.parameters import SLOW_MAX_MS, DiskFaultKind, require_integer
 from cutheal.harness.machine.control_channel import CommandClient
 from cutheal.harness.machine.disks.file_content import FileLoss
+from cutheal.output.excerpt import pluralize
 
 RESPONSE_TIMEOUT_REAL_S = 60.0
 """A rollback takes about a second for a few hundred megabytes."""

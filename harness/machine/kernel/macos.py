@@ -15,7 +15,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 
 if TYPE_CHECKING:
     from psutil import Process

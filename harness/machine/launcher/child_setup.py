@@ -29,7 +29,7 @@ from cutheal.harness.machine.processes import coverage_support
 from cutheal.harness.machine.processes.users import popen_arguments
 from cutheal.harness.machine.sockets.allowed_users import Admission
 from cutheal.harness.machine.sockets.gate import Gate
-from cutheal.stacks import dump_stacks_on
+from cutheal.output.stacks import dump_stacks_on
 
 STARTED_REPORT = struct.Struct("!QQQ")
 """What a child reports once it is set up: its request number, its pid, and the pid of its tree's root."""

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.containers.container_process import ContainerProcess
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.launcher import launcher_protocol

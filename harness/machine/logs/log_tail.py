@@ -7,8 +7,8 @@ import shutil
 from itertools import takewhile
 from pathlib import Path
 
-from cutheal.excerpt import excerpt
 from cutheal.harness.machine.logs.crash_reports import ends_in_stack_trace, find_crash_report
+from cutheal.output.excerpt import excerpt
 
 _TAIL_BYTES = 64 * 1024
 
@@ -16,7 +16,7 @@ _STACK_TRACE_BYTES = 8 * 1024 * 1024
 """How much is read if the log ends in a stack trace, because Go may print the stacks of all goroutines."""
 
 _REQUESTED_STACK_DUMP = re.compile(rb"^Thread \d+:\n(?:  [^\n]*\n)+", re.MULTILINE)
-"""Matches a stack dump that cutheal requested (see `cutheal.stacks`), which is not the process's own output.
+"""Matches a stack dump that cutheal requested, which is not the process's own output.
 """
 
 _TRACEBACK_START = "Traceback (most recent call last):"

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from cutheal.clock import monotonic_ns
+from cutheal.execution.clock import monotonic_ns
 from cutheal.harness.machine.kernel.linux import writes_in
 from cutheal.harness.machine.logs.logs import Log, LogFile, Mark
 from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy

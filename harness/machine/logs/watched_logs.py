@@ -3,9 +3,9 @@
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from cutheal.excerpt import UNWRAPPED_CHARS_MAX, excerpt, pluralize, wrap_long_lines
 from cutheal.harness.machine.logs.logs import LogFile, Mark
 from cutheal.harness.machine.logs.repeated_lines import RepeatedLine, repeated_lines
+from cutheal.output.excerpt import UNWRAPPED_CHARS_MAX, excerpt, pluralize, wrap_long_lines
 
 TIMES_MIN = 3
 """A line counts as repeated once it has been logged this often."""

@@ -2,9 +2,9 @@
 
 import re
 
-from cutheal.errors import CuthealError
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.processes.launch_spec import Exit
+from cutheal.outcomes.errors import CuthealError
 
 _ENGINE_USAGE_HINT = re.compile(r"\s*$|Run 'docker run --help'|See 'docker run --help'")
 """Matches the filler that Docker prints after the reason why it could not start a container."""

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cutheal.harness.machine.kernel import linux
-from cutheal.verdicts import Case, Observation
+from cutheal.outcomes.verdicts import Case, Observation
 
 LAUNCHER_MODULE = "cutheal.harness.machine.launcher.launcher"
 

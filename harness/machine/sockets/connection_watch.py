@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.sockets import sock_diag
 from cutheal.harness.machine.sockets.socket_state import INET_DIAG_INFO, subscribe_to_destroyed_sockets

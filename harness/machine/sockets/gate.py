@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import ClassVar
 
-from cutheal.clock import is_virtual
+from cutheal.execution.clock import is_virtual
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.sockets import sock_diag
 from cutheal.harness.machine.sockets.allowed_users import (

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from ipaddress import IPv4Address
 
-from cutheal.errors import CuthealError
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.processes.process_errors import ProcessesSurvived
 from cutheal.harness.machine.sockets.port_holders import bind_reusable, hold_port
+from cutheal.outcomes.errors import CuthealError
 
 HOST = "127.0.0.1"
 ADDRESS_ATTEMPTS = 20

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cutheal.excerpt import excerpt
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.sockets.sockets import Socket, SocketAddress, listening_sockets
+from cutheal.output.excerpt import excerpt
 
 COMMAND_CHARS_MAX = 80
 

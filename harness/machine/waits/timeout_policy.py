@@ -3,7 +3,7 @@
 import math
 from numbers import Real
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.cpus.stall_canary import (
     Canary,
 )

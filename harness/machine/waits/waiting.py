@@ -8,8 +8,8 @@ import select
 from collections.abc import Callable, Sequence
 from typing import Self, TypeVar
 
-from cutheal.clock import monotonic
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import monotonic
+from cutheal.outcomes.errors import CuthealError
 
 __tracebackhide__ = True  # pytest then shows a timeout at the test's own line, unless --full-trace is given.
 

@@ -6,10 +6,10 @@ from contextlib import AbstractContextManager, contextmanager
 from math import inf
 from typing import Any, TypeVar
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.waits.interruption import RETRY_REAL_S, CallBlocked, InterruptibleCalls
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
-from cutheal.stacks import describe_blocked
+from cutheal.output.stacks import describe_blocked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -7,7 +7,7 @@ because a binary protocol can carry a password anywhere.
 import re
 from typing import Protocol
 
-from cutheal.excerpt import pluralize, printable
+from cutheal.output.excerpt import pluralize, printable
 
 PREVIEW_CHARS_MAX = 80
 REDACTED = "[redacted]"

@@ -3,13 +3,13 @@
 from collections.abc import Sequence
 from itertools import count
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.selector import Selector
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.network.forwarding.preview import is_tls, preview
 from cutheal.harness.network.namespaces.switch.watches import Watch, WatchCounts
+from cutheal.output.excerpt import pluralize
 
 _watch_ids = count(1)
 

@@ -12,7 +12,6 @@ from time import monotonic
 
 from msgspec import Struct
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.faults.active import ActiveCut, Explain, no_explanation
 from cutheal.harness.faults.cut import STREAM_KINDS, Cut, CutKind
 from cutheal.harness.faults.selector import Selector
@@ -26,7 +25,8 @@ from cutheal.harness.network.namespaces.switch.switch_control import PacketCount
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Unsupported
-from cutheal.verdicts import Observation
+from cutheal.outcomes.verdicts import Observation
+from cutheal.output.excerpt import pluralize
 
 _ALTERNATIVES = {
     CutKind.SLICE: "rate(kb)",

@@ -15,13 +15,13 @@ from pathlib import Path
 from msgspec import Struct
 
 from cutheal.dependencies import is_older
-from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.builds import cache_directory
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.waits import waiting
 from cutheal.harness.network.proxies.embedded import BACKEND
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
+from cutheal.outcomes.errors import CuthealError
 
 VERSION = "2.12.0"
 """The pinned version, which `cutheal toxiproxy install` builds."""

@@ -18,9 +18,9 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.http.wire import ResponseReader, http_request, is_idle
+from cutheal.outcomes.errors import CuthealError
 
 CALL_TIMEOUT_S = 2.0
 

@@ -4,6 +4,9 @@ import ast
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
+RUNNER_MODULE = "cutheal.harness.programs.python_node"
+"""The main module of such a node."""
+
 
 def entries_of(lines: Iterable[str]) -> Iterator[tuple[str, str, str]]:
     """Yield the entries in some lines of a journal."""

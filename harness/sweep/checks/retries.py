@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, WireProtocol
 from cutheal.harness.sweep.checks.suspects import (
@@ -17,6 +16,7 @@ from cutheal.harness.sweep.recording.call_sites import Location, statement_of
 from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
 from cutheal.harness.sweep.results import FindingKind
 from cutheal.harness.sweep.workers.messages import BODY
+from cutheal.output.excerpt import pluralize
 
 RESTART_WINDOW = 50
 """How many requests of other threads may come between a fault and the first step of its retry."""

@@ -5,10 +5,10 @@ from collections.abc import Collection, Sequence
 from io import BufferedReader
 from typing import Any, NamedTuple, Self
 
-from cutheal.errors import CuthealError
 from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.effects.tables import Row, Table, parse_number
 from cutheal.harness.sweep.interception.records import ConnectionRecord
+from cutheal.outcomes.errors import CuthealError
 
 TIMEOUT_REAL_S = 2.0
 ELEMENTS_MAX = 1000

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.sweep.effects.changes import AMOUNT_SCALE, Action, Change, Effect, Store
 from cutheal.harness.sweep.effects.comparison import Comparison, select
+from cutheal.output.excerpt import pluralize
 
 PHRASES_MAX = 3
 

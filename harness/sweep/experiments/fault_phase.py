@@ -10,7 +10,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 from rich.console import Console
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.errors import OutOfTime

@@ -6,8 +6,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from cutheal.clock import monotonic
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.waits import waiting
 from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.planning.candidates import Occasion
@@ -15,6 +14,7 @@ from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.runs import Run
 from cutheal.harness.sweep.workers.messages import Repeat, RunTest
 from cutheal.harness.sweep.workers.worker_process import Worker
+from cutheal.outcomes.errors import CuthealError
 
 RECOVERY_REAL_S = 3.0
 """How long a client may take to recover, for example because its pool backs off before it reconnects."""

@@ -10,7 +10,7 @@ from functools import cache
 from types import CodeType
 from typing import Any
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.sweep.in_process.calling import Method, hook
 from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.recording.call_sites import Owner

@@ -19,7 +19,7 @@ from itertools import count
 from types import FrameType
 from typing import Any
 
-from cutheal.clock import monotonic_ns
+from cutheal.execution.clock import monotonic_ns
 from cutheal.harness.sweep.effects.return_values import features_of
 from cutheal.harness.sweep.errors import NoSecondAttempt
 from cutheal.harness.sweep.in_process.arguments import arguments_of, name_of, same_call

@@ -10,7 +10,7 @@ from contextvars import ContextVar, copy_context
 from types import ModuleType
 from typing import Any, TypeVar
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 __tracebackhide__ = True
 

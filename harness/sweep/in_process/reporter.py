@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from itertools import count
 from typing import NamedTuple
 
-from cutheal.clock import monotonic_ns
+from cutheal.execution.clock import monotonic_ns
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep.interception.hooks import capture_stack, set_scope

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
 
-from cutheal.clock import monotonic_ns
+from cutheal.execution.clock import monotonic_ns
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.link.proxy.commands import Message
 from cutheal.harness.link.proxy.transcript import HEAD_BYTES

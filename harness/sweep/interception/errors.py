@@ -1,6 +1,6 @@
 """The error that interception raises."""
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 
 class InterceptionUnavailable(CuthealError):

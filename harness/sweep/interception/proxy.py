@@ -10,7 +10,7 @@ from functools import partial
 from itertools import count
 from threading import get_native_id
 
-from cutheal.clock import monotonic_ns
+from cutheal.execution.clock import monotonic_ns
 from cutheal.harness.machine.event_loop import EventLoop
 from cutheal.harness.machine.kernel.blocked_calls import read_memory
 from cutheal.harness.machine.kernel.seccomp import CallFilter, Notification

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import msgspec
 
-from cutheal.excerpt import printable
+from cutheal.files.text_files import UnreadableFile, read_text, read_toml
 from cutheal.harness.sweep.output.caveats import Caveat
 from cutheal.harness.sweep.output.files import UnwritableFile, append_to_file
 from cutheal.harness.sweep.output.phrases import place_of
 from cutheal.harness.sweep.results import SweepFinding
-from cutheal.text_files import UnreadableFile, read_text, read_toml
+from cutheal.output.excerpt import printable
 
 DEFAULT_NAME = "cutheal-accepted.toml"
 MAX_SIZE_MIB = 16

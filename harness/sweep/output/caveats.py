@@ -18,7 +18,7 @@ from cutheal.harness.sweep.results import (
     SweepResult,
     WriteStatus,
 )
-from cutheal.verdicts import Rating
+from cutheal.outcomes.verdicts import Rating
 
 _HOW_TO_TRY = {
     SiteStatus.NOT_REACHED: "add a test that sends the request in every run",

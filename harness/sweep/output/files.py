@@ -5,8 +5,8 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from cutheal.atomic_write import replacing
-from cutheal.errors import CuthealError
+from cutheal.files.atomic_write import replacing
+from cutheal.outcomes.errors import CuthealError
 
 
 class UnwritableFile(CuthealError, ValueError):

@@ -3,13 +3,13 @@
 from html import escape
 from pathlib import Path
 
-from cutheal.excerpt import printable
-from cutheal.harness.sweep.output import phrases
+from cutheal.harness.sweep.output import phrases, review_phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import CallSite, Frame
-from cutheal.masking import masked
-from cutheal.verdicts import INCONCLUSIVE, Rating
-from cutheal.workflow_commands import MAX_SUMMARY_BYTES, annotation
+from cutheal.outcomes.verdicts import INCONCLUSIVE, Rating
+from cutheal.output.excerpt import printable
+from cutheal.output.masking import masked
+from cutheal.output.workflow_commands import MAX_SUMMARY_BYTES, annotation
 
 OTHERS_MAX = 10
 
@@ -32,7 +32,7 @@ def annotations(review: Review) -> list[str]:
         message = "\n".join(map(_shown, phrases.gap_lines(listing, OTHERS_MAX)))
         level = "error" if review.rating is Rating.GAP else "warning"
         commands.append(annotation(level, _shown(INCONCLUSIVE + listing.heading), message, root, None))
-    if (stale := phrases.stale_listing(review)).items:
+    if (stale := review_phrases.stale_listing(review)).items:
         message = "\n".join(map(_shown, phrases.shortened(stale.items, OTHERS_MAX)))
         level = "error" if review.failing_entries else "warning"
         commands.append(annotation(level, stale.heading, message, root, None))
@@ -41,8 +41,8 @@ def annotations(review: Review) -> list[str]:
 
 def job_summary(review: Review) -> str:
     """Return the verdict and the new findings as HTML, within GitHub's size limit."""
-    summary = f"<h2>cutheal sweep: {escape(phrases.verdict(review))}</h2>\n\n"
-    if reminder := phrases.reminder(review):
+    summary = f"<h2>cutheal sweep: {escape(review_phrases.verdict(review))}</h2>\n\n"
+    if reminder := review_phrases.reminder(review):
         summary += f"<p>{escape(reminder)}</p>\n\n"
     for shown, group in enumerate(review.new_groups):
         findings = review.new_in(group)

@@ -5,7 +5,7 @@ from pathlib import Path
 from jinja2 import ChoiceLoader, FileSystemLoader, StrictUndefined
 
 from cutheal.harness.report.templates import environment
-from cutheal.harness.sweep.output import phrases
+from cutheal.harness.sweep.output import phrases, review_phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import WHY_NOT_TRIED
 
@@ -21,13 +21,14 @@ def render_html(review: Review) -> str:
     listings = [
         *phrases.listings(review.harmless_caveats),
         *phrases.accounted_writes(review.result),
-        phrases.stale_listing(review),
-        phrases.unchecked_listing(review),
+        review_phrases.stale_listing(review),
+        review_phrases.unchecked_listing(review),
     ]
     return templates.get_template("sweep.html").render(
         review=review,
         result=review.result,
         phrases=phrases,
+        review_phrases=review_phrases,
         gaps=phrases.listings(review.new_gaps),
         listings=[listing for listing in listings if listing.items],
         findings_by_site={

@@ -3,12 +3,12 @@
 from collections import Counter, defaultdict
 from xml.etree import ElementTree as ET
 
-from cutheal.excerpt import printable
-from cutheal.harness.sweep.output import phrases
+from cutheal.harness.sweep.output import phrases, review_phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import CallSite, FindingGroup, SiteStatus
-from cutheal.masking import masked
-from cutheal.verdicts import INCONCLUSIVE
+from cutheal.outcomes.verdicts import INCONCLUSIVE
+from cutheal.output.excerpt import printable
+from cutheal.output.masking import masked
 
 SUITE_NAME = "cutheal sweep"
 
@@ -51,7 +51,9 @@ def _add_gaps(suite: ET.Element, review: Review) -> None:
             error.text = "\n".join(map(printable, phrases.gap_lines(listing, None)))
     if review.is_unfinished or review.failing_entries:
         case = ET.SubElement(suite, "testcase", classname=SUITE_NAME, name="sweep")
-        ET.SubElement(case, "failure" if review.failing_entries else "error", message=phrases.verdict(review))
+        ET.SubElement(
+            case, "failure" if review.failing_entries else "error", message=review_phrases.verdict(review)
+        )
 
 
 def _add_group(suite: ET.Element, group: FindingGroup, review: Review) -> None:

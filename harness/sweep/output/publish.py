@@ -8,6 +8,8 @@ from pathlib import Path
 from rich.console import Console
 
 from cutheal.dependencies import find_problem
+from cutheal.files.own_files import is_foreign
+from cutheal.files.text_files import UnreadableFile
 from cutheal.harness.sweep.output import github
 from cutheal.harness.sweep.output.accepted import AcceptedFinding, add_accepted, read_accepted
 from cutheal.harness.sweep.output.files import UnwritableFile, check_writable, write_file
@@ -17,9 +19,7 @@ from cutheal.harness.sweep.output.phrases import HOW_TO_ACCEPT
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.output.terminal import print_line, print_summary, print_verdict
 from cutheal.harness.sweep.results import SweepResult
-from cutheal.own_files import is_foreign
-from cutheal.text_files import UnreadableFile
-from cutheal.workflow_commands import is_on_github
+from cutheal.output.workflow_commands import is_on_github
 
 _OWN_REPORT = rb'"format": *"cutheal sweep| - cutheal sweep</title>'
 

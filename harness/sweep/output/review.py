@@ -7,7 +7,7 @@ from functools import cached_property
 from cutheal.harness.sweep.output.accepted import AcceptedFinding
 from cutheal.harness.sweep.output.caveats import Caveat, CaveatKind, caveats_of
 from cutheal.harness.sweep.results import FindingGroup, FindingKind, SiteStatus, SweepFinding, SweepResult
-from cutheal.verdicts import Rating
+from cutheal.outcomes.verdicts import Rating
 
 _DEEP_KINDS = (FindingKind.MISDELIVERED_REPLY, FindingKind.NO_RECOVERY)
 

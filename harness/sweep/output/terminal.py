@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from rich.console import Console
 from rich.text import Text
 
-from cutheal.excerpt import printable
-from cutheal.harness.sweep.output import phrases
+from cutheal.harness.sweep.output import phrases, review_phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import FindingGroup, RequestOutcome, RequestRecord, SweepFinding
-from cutheal.masking import masked
-from cutheal.verdicts import Rating
-from cutheal.workflow_commands import escape_on_github
+from cutheal.outcomes.verdicts import Rating
+from cutheal.output.excerpt import printable
+from cutheal.output.masking import masked
+from cutheal.output.workflow_commands import escape_on_github
 
 ITEMS_MAX = 5
 """How many items of a list are shown without `-v`."""
@@ -46,7 +46,7 @@ def print_summary(review: Review, console: Console, *, verbosity: int = 0) -> No
     for listing in phrases.listings(review.new_gaps, shows_messages=True):
         _print_listing(console, listing, 0 if verbosity < 0 else items_max)
         print_line(console, f"  fix: {listing.remedy}")
-    _print_listing(console, phrases.stale_listing(review), None)
+    _print_listing(console, review_phrases.stale_listing(review), None)
 
 
 def _print_facts(review: Review, console: Console) -> None:
@@ -61,7 +61,7 @@ def _print_facts(review: Review, console: Console) -> None:
     for listing in (
         *phrases.accounted_writes(review.result),
         *phrases.listings(review.harmless_caveats, shows_messages=True),
-        phrases.unchecked_listing(review),
+        review_phrases.unchecked_listing(review),
     ):
         _print_listing(console, listing, None, style="")
 
@@ -78,7 +78,7 @@ def _print_findings(review: Review, console: Console, items_max: int | None, *, 
         print_line(console, f"{findings[0].kind.heading.upper()}  {phrases.subject(findings[0])}", "bold red")
         _print_details(console, group, findings, items_max, shows_requests=shows_requests)
     console.line()
-    if reminder := phrases.reminder(review):
+    if reminder := review_phrases.reminder(review):
         print_line(console, reminder)
 
 
@@ -99,7 +99,7 @@ def _print_details(
 
 def print_verdict(review: Review, console: Console) -> None:
     """Print the last line."""
-    print_line(console, phrases.verdict(review), f"bold {_COLORS[review.rating]}")
+    print_line(console, review_phrases.verdict(review), f"bold {_COLORS[review.rating]}")
 
 
 def print_requests(requests: Sequence[RequestRecord], console: Console, *, indent: str = "  ") -> None:

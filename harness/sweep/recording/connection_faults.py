@@ -1,6 +1,6 @@
 """The faults of whole connections: closing the idle ones, and ending the silence of a half-open one."""
 
-from cutheal.clock import monotonic_ns
+from cutheal.execution.clock import monotonic_ns
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import ClientReaction, Request

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import count
 
-from cutheal.clock import monotonic, monotonic_ns
+from cutheal.execution.clock import monotonic, monotonic_ns
 from cutheal.harness.faults.sweep_faults import IN_PROCESS_FAULTS, SweepFault
 from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, WireProtocol
 from cutheal.harness.network.protocols.exchange import Exchange

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import printable
+from cutheal.execution.clock import monotonic
+from cutheal.output.excerpt import printable
 
 LOG_INTERVAL_REAL_S = 30.0
 """CI services stop a job that has been silent for some minutes."""

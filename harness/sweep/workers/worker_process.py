@@ -21,8 +21,7 @@ from typing import Self
 
 import msgspec
 
-from cutheal.clock import monotonic
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import monotonic
 from cutheal.harness.faults.sweep_faults import IN_PROCESS_FAULTS, SweepFault
 from cutheal.harness.machine.processes import process_tree
 from cutheal.harness.machine.processes.run_directories import temporary_directory
@@ -37,6 +36,7 @@ from cutheal.harness.sweep.recording.runs import Run
 from cutheal.harness.sweep.workers import messages
 from cutheal.harness.sweep.workers.messages import RunTest
 from cutheal.harness.sweep.workers.progress import Activity
+from cutheal.outcomes.errors import CuthealError
 
 FIXTURE_LIMIT_REAL_S = 600.0
 """How long collection and fixtures may take, which may pull images and run migrations."""

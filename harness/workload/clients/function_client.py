@@ -12,18 +12,18 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
-from cutheal.coroutines import CoroutineTimeout, resolve_awaitable
-from cutheal.excerpt import excerpt
+from cutheal.execution.coroutines import CoroutineTimeout, resolve_awaitable
 from cutheal.harness.checkers.history import Call, Json
 from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.http.request_count import counting_requests
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import close_api, is_refusal
 from cutheal.harness.programs.rejections import rejection_of
 from cutheal.harness.programs.wrapped_errors import is_error_of
 from cutheal.harness.workload.clients.http_outcomes import asking, require_known_outcome
 from cutheal.harness.workload.clients.served_by import ServingNodeTracker
 from cutheal.harness.workload.workload import Indeterminate, Refused, Unreplicated
+from cutheal.output.excerpt import excerpt
 
 Functions = Mapping[str, Callable[..., Any]]
 """A function for each operation: `{"add": lambda db, key, value: ..., "read": lambda db, key: ...}`."""

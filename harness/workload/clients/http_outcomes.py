@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Any
 
 from cutheal.harness.http.client import leaves_outcome_open
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.responses import is_same_node, status_of, url_of
 from cutheal.harness.workload.workload import Indeterminate
 

@@ -23,7 +23,7 @@ from cutheal import (
 from cutheal.harness.cluster.crash_points import node_restarts, run
 from cutheal.harness.machine.disks.recording.control import RecordingLimits
 from cutheal.harness.programs.containers import Container
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 from tests.cluster.crash_points.shop import (
     FILE,
     SHOP,

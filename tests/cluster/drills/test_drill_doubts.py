@@ -20,8 +20,8 @@ from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
 from cutheal.harness.cluster.systems.own_connections import OwnConnections
 from cutheal.harness.machine.waits.waiting import pause
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
+from cutheal.outcomes.verdicts import Case
 from cutheal.systems import Postgres, Redis
-from cutheal.verdicts import Case
 from tests.observations import take_problems
 from tests.systems.contract import require
 from tests.systems.usual_clients import careful_redis

@@ -27,7 +27,7 @@ from cutheal.harness.cluster.drills.verdict.observations import (
     WorkLog,
 )
 from cutheal.harness.cluster.drills.verdict.recovery import Attempt
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 # Call n runs from second n to second n + 0.5. The system is down from second 10 to 20, and the limit is 10 s.
 KILL = Staged(event="kill", description="a kill", began=10, ended=20, down=Period(10, 20))

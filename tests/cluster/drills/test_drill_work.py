@@ -18,11 +18,12 @@ from cutheal import Command, ExternalProgram, Inconclusive, LogLine, NodeDied, N
 from cutheal.harness.checkers import check_set
 from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.cluster.drills.calling.numbers import new_number
+from cutheal.harness.cluster.drills.drill_log import Drills
 from cutheal.harness.cluster.drills.staging.node_target import NO_WORK_IN_PROGRESS
 from cutheal.harness.cluster.drills.verdict.evidence import SEE_QUEUES
 from cutheal.harness.machine.waits.waiting import pause
+from cutheal.outcomes.verdicts import Case
 from cutheal.systems import Postgres, Redis
-from cutheal.verdicts import Case
 from tests.observations import take_problems
 from tests.systems.contract import require
 from tests.systems.usual_clients import LIBPQ, careful_redis
@@ -62,7 +63,7 @@ def drill_jobs(cluster, event, **options):
 
 
 def last_counts(cluster):
-    drill = cluster.parts.drills[-1]
+    drill = cluster.parts.features[Drills].records[-1]
     return drill.verdict, drill.lost, drill.duplicated
 
 

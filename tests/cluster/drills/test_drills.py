@@ -28,11 +28,12 @@ from cutheal import (
     Unsupported,
     Wsgi,
 )
+from cutheal.harness.cluster.drills.drill_log import Drills
 from cutheal.harness.cluster.drills.staging.system_events import Stage
 from cutheal.harness.cluster.drills.verdict.doubts import NO_WRITE_HELD
 from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
+from cutheal.outcomes.verdicts import Case
 from cutheal.systems import Postgres, Redis
-from cutheal.verdicts import Case
 from tests.observations import take_problems
 from tests.systems.contract import require, wait_for_writes
 from tests.systems.test_in_a_cluster import Files
@@ -204,7 +205,7 @@ def test_a_client_that_follows_a_further_change_of_leader_has_recovered(cluster,
 
     monkeypatch.setattr(Stage, "run", switch_over_and_back)
     assert not cluster.drill("switchover", lambda: careful.incr("visits"), within_real_s=120).warnings
-    assert (cluster.leader(), cluster.parts.drills[-1].verdict) == (old, "recovered")
+    assert (cluster.leader(), cluster.parts.features[Drills].records[-1].verdict) == (old, "recovered")
 
 
 @pytest.fixture(scope="module")

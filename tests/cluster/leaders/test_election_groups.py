@@ -16,7 +16,6 @@ from cutheal import (
     Unsupported,
 )
 from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
-from cutheal.harness.cluster.leaders.election_groups import Voter, election_groups
 from cutheal.harness.cluster.leaders.roles import CommandRoles
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS, RunRequest
@@ -24,6 +23,8 @@ from cutheal.harness.faults.catalog import KillNode
 from cutheal.harness.faults.schedule import Fault, Kill, Pause
 from cutheal.harness.interactive.queries import describe_leader
 from cutheal.harness.interactive.session_roles import SessionRoles
+from cutheal.harness.plan.elections import Voter, election_groups
+from cutheal.harness.resolver.nodes import resolve_node
 from cutheal.harness.search.role_form import role_form
 
 BRIEFLY = {"at_s": 0, "for_s": 0.1}
@@ -133,7 +134,8 @@ def test_a_fault_at_etcd_before_the_application_logged_a_role_fails_the_block(cl
 def voter(name: str, command: str, **keywords: object) -> Voter:
     is_image = ":" in command
     runs = Container(command, [name]) if is_image else Command(command.split())
-    return Voter(name=name, program=ExternalProgram(runs), **({"has_led": True} | keywords))
+    spec = replace(resolve_node(name, ExternalProgram(runs)), family=name if is_image else command)
+    return Voter(spec=spec, **({"has_led": True} | keywords))
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,5 @@
 """The nemesis injects and heals scheduled faults on a real cluster."""
 
-import dataclasses
 from collections import Counter
 
 import pytest
@@ -19,7 +18,8 @@ from cutheal.harness.faults.schedule import (
     Power,
     Rot,
 )
-from cutheal.harness.programs import Capability, Unsupported
+from cutheal.harness.programs.protocol import Capability, Unsupported
+from cutheal.harness.resolver.clusters import resolve
 from tests.fixtures.conftest import InnerRun
 from tests.search.corruption_app import make_verifying_app
 
@@ -161,7 +161,7 @@ def test_an_unsupported_fault_kind_is_rejected_or_left_out_of_the_defaults(
         cluster.nemesis(faults=["power"])
     immortal = ExternalProgram(Wsgi(never_started), lacks=[Capability.KILL])
     deployment = cluster.parts.deployment
-    monkeypatch.setattr(deployment, "spec", dataclasses.replace(deployment.spec, program=immortal))
+    monkeypatch.setattr(deployment, "plan", resolve(program=immortal))
     with pytest.raises(Unsupported):
         cluster.nemesis(faults=["kill"])
     for seed in range(3):

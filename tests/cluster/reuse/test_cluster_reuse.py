@@ -10,18 +10,17 @@ from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.reuse import search_reuse
 from cutheal.harness.cluster.reuse.modes import ReuseMode
 from cutheal.harness.cluster.session import Session
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.machine.waits.waiting import wait_for
-from cutheal.harness.nodecore_program.keywords import with_variant
 from cutheal.harness.programs.protocol import Capability
+from cutheal.harness.resolver.clusters import resolve
 from tests.integration.registrations import lasting, register
 from tests.programs.test_counter import COUNTER
 
 pytestmark = pytest.mark.usefixtures("warm_launchers")
 
 
-SPEC = ClusterSpec(nodes=2)
+SPEC = resolve(nodes=2)
 
 
 def pids(cluster: Cluster) -> list[int]:
@@ -104,14 +103,14 @@ def test_lasting_changes_prevent_reuse_and_are_listed(session: Session) -> None:
 def test_idle_cluster_is_closed_if_it_has_changed_or_has_another_spec(session: Session) -> None:
     cluster = kept_cluster(session)
     plan, used = cluster.nodes[0].plan, pids(cluster)
-    late = SPEC.program.connect(plan)
+    late = SPEC.connect(plan)
     late.register("late", lasting(1))
     late.close()
     other = session.cluster(SPEC, owner="second")
     assert not set(pids(other)) & set(used)
     other.close()
     kept_cluster(session)
-    bigger = session.cluster(ClusterSpec(nodes=3), owner="third")
+    bigger = session.cluster(resolve(nodes=3), owner="third")
     assert len(bigger.nodes) == 3
     bigger.close()
     assert session.leaks() == []
@@ -129,7 +128,7 @@ def test_node_that_crashed_on_the_last_request_is_reported(session: Session) -> 
 
 def test_cp_cluster_is_not_reused(session: Session) -> None:
     """Its Raft log still contains what the test wrote."""
-    cluster = session.cluster(ClusterSpec(**with_variant({"nodes": 1, "cp": True})), owner="me")
+    cluster = session.cluster(resolve(nodes=1, cp=True), owner="me")
     assert cluster.leader() is cluster.nodes[0]
     assert session.reuse.keep(cluster) == "its Raft log cannot be reset"
 
@@ -150,7 +149,7 @@ def test_search_restarts_a_slow_cluster_on_its_initial_data(
     """A cluster to which only `check` writes is kept as it is, and its used keys are remembered."""
     monkeypatch.setattr(search_reuse, "SLOW_START_REAL_S", 0.0)
     session.reuse.mode = ReuseMode.RESTORE_DATA
-    spec = ClusterSpec(nodes=1, program=FILES)
+    spec = resolve(nodes=1, program=FILES)
     first = session.cluster(spec, owner="first")
     (s1,) = first.nodes
     (s1.data_dir / "orders").write_text("1")

@@ -1,5 +1,6 @@
 """Nodes that report what a test tells them to, at the times that it chooses."""
 
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -11,7 +12,9 @@ from cutheal.harness.cluster.waiting import polling, waits
 from cutheal.harness.machine.logs.logs import LogFile
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.waits import timeout_policy
+from cutheal.harness.plan.node_spec import NodeSpec
 from cutheal.harness.programs.protocol import Capability, View
+from cutheal.harness.resolver.clusters import resolve
 from tests.machine.waits.virtual_clock import VirtualClock
 
 NAMES = ("s1", "s2", "s3")
@@ -29,11 +32,12 @@ class ScriptedNode:
         self.views: dict[float, View | str] = {0: HEALTHY}
         self.condition = ProcessState.RUNNING
         self.disturbed = False
-        self.program = roster.spec.program
+        self.program = roster.program
         self.plan = SimpleNamespace(members=NAMES, stage_path="/nonexistent/stage")
         self.log = LogFile(Path("/nonexistent/log"))
         self.log.last_lines = lambda _: [f"{name}-log"]
         self.state = Mock(working_directory="/srv/shop", program=self.program, part=None)
+        self.state.spec = roster.plan.nodes[name]
         self.state.first_fault_mark.return_value = None
         crashes = Mock(take=lambda: None, doubt=lambda: None)
         self.lifecycle = SimpleNamespace(
@@ -58,13 +62,16 @@ class ScriptedRoster:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.clock = VirtualClock(monkeypatch, timeout_policy, polling, startup)
-        program = SimpleNamespace(
+        self.program = SimpleNamespace(
             capabilities=set(Capability),
             no_answer=(ConnectionError,),
             ready_when="to start",
             boot_real_s=None,
         )
-        self.spec = SimpleNamespace(program=program, names=NAMES, variant=Mock(election=None))
+        self.variant = Mock(election=None)
+        template = NodeSpec(name="", program=self.program, variant=self.variant)
+        specs = {name: replace(template, name=name) for name in NAMES}
+        self.plan = replace(resolve(), template=template, nodes=specs)
         self.timeouts = timeout_policy.TimeoutPolicy(TIME_SCALE, Mock(stalled_s_since=lambda _: 0))
         self.nodes = [ScriptedNode(name, self) for name in NAMES]
         self.removed, self.clients, self.systems, self.primaries = [], [], {}, {}

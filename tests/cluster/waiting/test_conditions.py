@@ -6,7 +6,7 @@ from unittest.mock import Mock, PropertyMock
 import pytest
 
 from cutheal import ConditionNotMet
-from cutheal.coroutines import WrongLoop
+from cutheal.execution.coroutines import WrongLoop
 from cutheal.harness.cluster.systems.formation import NotYet
 from cutheal.harness.cluster.waiting import polling
 from cutheal.harness.machine.processes.process import ProcessState
@@ -51,7 +51,7 @@ def test_each_wait_ends_at_its_own_stage_of_a_start(roster, waits, wait, end_s):
 
 
 def test_data_is_not_awaited_if_the_program_does_not_converge(roster, waits):
-    roster.spec.program.capabilities.remove(Capability.CONVERGENCE)
+    roster.program.capabilities.remove(Capability.CONVERGENCE)
     roster.node("s2").views = {0: DIVERGED}
     assert waits.wait_ready(within_s=WITHIN_S) == {"s1": HEALTHY, "s2": DIVERGED, "s3": HEALTHY}
 
@@ -115,7 +115,7 @@ def test_every_node_is_told_that_it_is_ready_and_its_note_is_shown(roster, waits
 
 @pytest.mark.parametrize("has_election", [False, True])
 def test_a_cluster_with_an_election_is_ready_only_with_a_leader(roster, waits, has_election):
-    roster.spec.variant.election, roster.elected_at_s = has_election, 2
+    roster.variant.election, roster.elected_at_s = has_election, 2
     waits.wait_ready(within_s=WITHIN_S)
     assert waits.leader() is (roster.node("s2") if has_election else None)
 

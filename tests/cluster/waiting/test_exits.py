@@ -63,7 +63,7 @@ def test_only_the_status_of_an_ending_container_is_awaited(
 ):
     monkeypatch.setattr(waits_module, "is_ending", lambda _: is_ending)
     s2 = roster.node("s2")
-    s2.program, s2.process = Mock(names_of_container=["s2"] if is_container else []), Mock(live_pids=[1])
+    s2.state.spec, s2.process = Mock(container=Mock() if is_container else None), Mock(live_pids=[1])
     type(s2.process).exit = PropertyMock(side_effect=[None, exit_of(status=0)])
     waits.check_alive_now()
     assert (roster.elapsed_s > 0) == (is_container and is_ending)

@@ -15,12 +15,12 @@ from pathlib import Path
 import pytest
 
 from cutheal import BadSpec, Command, Cut, ExternalProgram, Function, LogLine, WaitTimeout
-from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.load.result_table import format_table
 from cutheal.harness.machine.clocks.dilation import SHIM
 from cutheal.harness.report.headline import headline
 from cutheal.harness.report.run_record import RunRecord
+from cutheal.harness.resolver.clusters import resolve
+from cutheal.outcomes.failure_facts import FailureFacts, NodeExit, TimedOutWait
 from tests.machine.clocks.shim_support import dilated, needs_dilation
 
 pytestmark = needs_dilation
@@ -240,4 +240,4 @@ def test_tcp_retransmission_timeout_is_scaled(cluster_factory):
 )
 def test_invalid_speed_is_rejected(arguments):
     with pytest.raises(BadSpec, match="speed"):
-        ClusterSpec(**arguments)
+        resolve(**arguments)

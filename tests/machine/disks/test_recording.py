@@ -9,7 +9,7 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.disks.ext4 import COMMIT_S, WRITE_BACK_S
 from cutheal.harness.machine.disks.power_states import NAMED_STATES
 from cutheal.harness.machine.disks.recording.control import (

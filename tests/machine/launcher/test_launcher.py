@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness.cluster.session import Session, SessionOptions
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.launcher.launcher_client import Launcher, PendingRequests
 from cutheal.harness.machine.launcher.launcher_protocol import Decoder, LauncherReady, Signal, Spawn, encode
@@ -25,6 +24,7 @@ from cutheal.harness.machine.processes import (
     ProcessesSurvived,
 )
 from cutheal.harness.machine.waits.waiting import wait_for
+from cutheal.harness.resolver.clusters import resolve
 from tests.machine.waits.alarms import Interrupted, alarms, call_with_alarm
 
 TIMEOUT_REAL_S = 60.0
@@ -255,7 +255,7 @@ def session(
 
 
 def test_a_cluster_starts_is_cut_and_heals(session: Session) -> None:
-    with closing(session.cluster(ClusterSpec(nodes=2), owner="test")) as cluster:
+    with closing(session.cluster(resolve(nodes=2), owner="test")) as cluster:
         s1, s2 = cluster.nodes
         with cluster.partition([s1], [s2]):
             assert cluster.links.describe_cut_links()

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from cutheal import Command, ExternalProgram, NodeDied
-from cutheal.failure_facts import attached_facts
 from cutheal.harness.machine.logs.crash_reports import find_crash_report
 from cutheal.harness.report.failure_reason import failure_reason
+from cutheal.outcomes.failure_facts import attached_facts
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,7 @@ import pytest
 from cutheal.harness.machine.logs.logs import LogFile
 from cutheal.harness.machine.logs.repeated_lines import RECENT_BYTES
 from cutheal.harness.machine.logs.watched_logs import LINES_MAX, WatchedLogs
-from cutheal.masking import masked
+from cutheal.output.masking import masked
 
 
 @pytest.fixture

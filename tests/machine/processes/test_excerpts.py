@@ -2,8 +2,8 @@
 
 import re
 
-from cutheal.excerpt import LINES_MAX, TEXT_CHARS_MAX, excerpt
 from cutheal.harness.cluster.waiting.convergence import DisagreementAges
+from cutheal.output.excerpt import LINES_MAX, TEXT_CHARS_MAX, excerpt
 
 
 def test_a_long_text_keeps_its_beginning_and_end() -> None:

@@ -5,7 +5,7 @@ from types import ModuleType
 
 import pytest
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.waits import waiting
 from cutheal.harness.machine.waits.waiting import pause
 

@@ -7,7 +7,7 @@ from itertools import product
 import pytest
 
 from cutheal import Command, Container, ExternalProgram, LogLine
-from cutheal.harness.network.namespaces.hosts.consul import is_consul_without_address
+from cutheal.harness.resolver.consul import is_consul_without_address
 from tests.network.namespaces.lab import Lab
 from tests.network.namespaces.lab_host import LabHost
 

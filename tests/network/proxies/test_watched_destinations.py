@@ -9,7 +9,7 @@ import pytest
 from cutheal import Command, ExternalProgram, FaultNotApplied
 from cutheal.harness.machine.kernel.linux import LINUX
 from cutheal.harness.machine.sockets.destination_watch import _may_gain_privileges
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 from tests.observations import take_observed
 from tests.programs import careless_node
 

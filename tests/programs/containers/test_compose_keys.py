@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from cutheal import BadSpec, Compose, NoContainers, ProgramError
-from cutheal.harness.cluster.spec import spec_of_system
 from cutheal.harness.programs import compose
 from cutheal.harness.programs.containers import FilePermissions
+from cutheal.harness.resolver.clusters import resolve
 
 pytestmark = pytest.mark.usefixtures("compose_tool")
 
@@ -213,10 +213,10 @@ volumes: {data: {}, certs: {}, original: {name: one}, alias: {name: one}}""")["d
 def test_a_cluster_takes_up_to_50_services(tmp_path):
     file = tmp_path / "compose.yaml"
     file.write_text("services: {web: {image: web, scale: 50}}")
-    assert spec_of_system(Compose(file)).nodes == 50
+    assert len(resolve(nodes=Compose(file)).nodes) == 50
     file.write_text("services: {web: {image: web, scale: 51}}")
     with pytest.raises(BadSpec, match=r"50.*services.*51"):
-        spec_of_system(Compose(file))
+        resolve(nodes=Compose(file))
 
 
 def test_a_reserved_device_gets_a_warning(web):

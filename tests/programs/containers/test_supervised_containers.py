@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from cutheal import Container, ExternalProgram
-from cutheal.harness.programs.protocol import restarts_itself
+from cutheal.harness.resolver.clusters import resolve
 from tests.programs.steered_worker import WITHIN_S, SteeredWorker
 from tests.programs.test_deployments import check_deployment
 from tests.programs.test_restart_policy import check_fault_lasts, check_restarts
@@ -36,5 +36,5 @@ def test_a_fault_is_not_undone(cluster_factory: Any, tmp_path: Path, redis_image
 
 
 def test_the_policy_of_the_engine_is_separate() -> None:
-    assert restarts_itself(ExternalProgram(Container("redis", restart="always")))
-    assert not restarts_itself(ExternalProgram(Container("redis"), restart="always"))
+    assert resolve(program=ExternalProgram(Container("redis", restart="always"))).template.restarts_itself
+    assert not resolve(program=ExternalProgram(Container("redis"), restart="always")).template.restarts_itself

@@ -25,7 +25,7 @@ from cutheal.harness.sweep.results import (
     SweepFinding,
     SweepResult,
 )
-from cutheal.verdicts import Rating
+from cutheal.outcomes.verdicts import Rating
 
 REDIS = Server("Redis", "127.0.0.1:6379")
 RETRY = Frame("redis/retry.py", 87, "Retry.call_with_retry", in_project=False)

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
+from cutheal.files.text_files import UnreadableFile
 from cutheal.harness.sweep.output.accepted import add_accepted, read_accepted
 from cutheal.harness.sweep.output.files import UnwritableFile
 from cutheal.harness.sweep.output.publish import OutputOptions, check_output_options
 from cutheal.harness.sweep.results import FindingKind, SweepResult
-from cutheal.text_files import UnreadableFile
 from tests.sweep.output.samples import UNTRUSTED, call_site, finding, published, sweep, tried, untried
 
 RESERVE, RELEASE = finding("reserve"), finding("release")

@@ -21,7 +21,7 @@ from cutheal.harness.sweep.results import (
     WriteResult,
     WriteStatus,
 )
-from cutheal.verdicts import Rating
+from cutheal.outcomes.verdicts import Rating
 from tests.sweep.output.samples import TEST, call_site, finding, published, sweep, tried, untried
 
 RESERVE = finding("reserve")

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from cutheal.harness.sweep.output import github
-from cutheal.harness.sweep.output.phrases import NO_TRANSACTIONS
 from cutheal.harness.sweep.output.publish import OutputOptions, publish
+from cutheal.harness.sweep.output.review_phrases import NO_TRANSACTIONS
 from cutheal.harness.sweep.results import (
     BlindSpot,
     FindingKind,

@@ -7,9 +7,9 @@ from functools import partial
 
 from cutheal.harness.cli.commands.bench.bare import bare_servers
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal
-from cutheal.harness.cluster import spec
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.resolver import settings
 
 BOOT_NODES = (1, 3, 5, 10, 20)
 BOOT_GOALS = {3: Goal.ratio_at_most(4), 10: Goal.ratio_at_most(5), 20: Goal.ratio_at_most(6)}
@@ -25,7 +25,7 @@ def boot(run: BenchRun) -> None:
     with Launcher.start(run.directory / "bare") as launcher:
         for nodes, cp in sizes:
             # The clocks run slowly enough that the nodes' background traffic does not dominate the result.
-            scale = max(spec.TIME_SCALE_DEFAULT, 2 * spec.min_time_scale(nodes, usable_cores()))
+            scale = max(settings.TIME_SCALE_DEFAULT, 2 * settings.min_time_scale(nodes, usable_cores()))
             label = f"{nodes} nodes{' with CP' if cp else ''}; scale {scale:.2f}"
             case = BenchCase(label, "ms", None if cp else BOOT_GOALS.get(nodes))
             cluster = partial(run.cluster, nodes=nodes, time_scale=scale, cp=cp)

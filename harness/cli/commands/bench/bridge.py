@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from cutheal.errors import CuthealError
 from cutheal.harness.machine.kernel import namespaces
+from cutheal.outcomes.errors import CuthealError
 
 ADDRESSES = "10.99.0.1", "10.99.0.2"
 ERROR_BYTES_MAX = 4096

@@ -6,9 +6,9 @@ from typing import Annotated, Any, TypedDict
 
 import msgspec
 
+from cutheal.files.text_files import UnreadableFile, read_json_text
 from cutheal.harness.cli.commands.bench.results import Document
 from cutheal.harness.load.conditions import ConditionsDiffer
-from cutheal.text_files import UnreadableFile, read_json_text
 
 FEWEST_PAIRS = 3
 STALL_MAX_MS = 300.0

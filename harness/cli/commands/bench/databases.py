@@ -20,8 +20,9 @@ from cutheal.harness.http.client import HttpClient
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.processes import process_tree
 from cutheal.harness.machine.waits.waiting import wait_for
-from cutheal.harness.programs import ExternalProgram, Wsgi
-from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.forms import Wsgi
+from cutheal.harness.programs.node_plan import NodePlan
 
 OPERATIONS = 200
 RESPONSE_TIMEOUT_REAL_S = 60.0

@@ -15,10 +15,10 @@ from cutheal.harness.cli.commands.bench.registry_load import connect
 from cutheal.harness.cli.commands.bench.tcp_traffic import round_trip_us
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.drills.results import DRILLS
-from cutheal.harness.cluster.spec import spec_of_system
 from cutheal.harness.network.namespaces.hosts.unavailable import namespace_problem
 from cutheal.harness.network.proxies.backends import title
 from cutheal.harness.network.proxies.toxiproxy_api import Proxy
+from cutheal.harness.resolver.clusters import resolve
 
 Functions = tuple[Callable[[int], object], Callable[[], object]]
 """The operation of a drill, and its `done`."""
@@ -80,7 +80,7 @@ def drills(run: BenchRun) -> None:
 
 
 def _start(run: BenchRun, system: Any) -> AbstractContextManager[Cluster]:
-    return closing(run.session.cluster(spec_of_system({"": system}), owner="cutheal bench drills"))
+    return closing(run.session.cluster(resolve(program=system), owner="cutheal bench drills"))
 
 
 def _time_drills(run: BenchRun, system: Any, client: CarefulClient) -> list[SamplePair]:

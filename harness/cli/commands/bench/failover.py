@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal, SamplePair
 from cutheal.harness.cli.commands.output import print_diagnostic
-from cutheal.harness.cluster.spec import spec_of_system
 from cutheal.harness.programs.distributed import DistributedSystem, NotInstalled
+from cutheal.harness.resolver.clusters import resolve
 
 SPEED = 5
 
@@ -55,7 +55,7 @@ def installed_systems(names: Iterable[str]) -> dict[str, DistributedSystem]:
 
 def form_and_fail_over(run: BenchRun, system: DistributedSystem, speed: float) -> Timing:
     """Start a system, and kill its leader."""
-    spec = spec_of_system({"": system}, speed=speed)
+    spec = resolve(program=system, speed=speed)
     started_at = time.monotonic()
     cluster = run.session.cluster(spec, owner=f"cutheal bench {run.bench}", on_progress=print_diagnostic)
     with closing(cluster):

@@ -21,6 +21,7 @@ from cutheal.harness.http.client import HttpClient
 from cutheal.harness.http.pool import ConnectionPool
 from cutheal.harness.machine.event_loop import READ, EventLoop, OnReady
 from cutheal.harness.network.forwarding.tcp_forwarder import TcpForwarder
+from cutheal.harness.network.modes import require_proxies
 from cutheal.harness.network.proxies.toxiproxy_api import ApiCall, ToxiproxyApi
 
 if TYPE_CHECKING:
@@ -52,15 +53,17 @@ def _cpu_us(action: Callable[[], object], repeats: int = 1) -> float:
 
 
 def _compare_toxiproxy_clients(run: BenchRun, cluster: Cluster) -> None:
+    proxies = require_proxies(cluster.links, "this benchmark")
+
     def cut_and_heal_cpu_ms(api: ToxiproxyApi) -> float:
-        cluster.links.restore(api)  # makes the cluster use this client
+        proxies.restore(api)  # makes the cluster use this client
         return _cpu_us(lambda: cluster.partition(cluster.nodes[:2], cluster.nodes[2:]).heal()) / 1000
 
-    pipelined = cluster.links.server
+    pipelined = proxies.server
     with closing(_SequentialApi(pipelined.api_address)) as sequential:
         case = BenchCase("CPU per verified 2|3 cut and heal, pipelined / http.client", "ms")
         run.compare_inputs(case, cut_and_heal_cpu_ms, pipelined, sequential)
-        cluster.links.restore(pipelined)
+        proxies.restore(pipelined)
 
 
 def _compare_pools(run: BenchRun, address: str) -> None:

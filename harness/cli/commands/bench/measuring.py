@@ -17,10 +17,9 @@ from cutheal.harness.cli.commands.bench.countdown import Countdown
 from cutheal.harness.cli.commands.output import Progress
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
-from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.machine.cpus.stall_canary import Canary
 from cutheal.harness.machine.waits.waiting import wait_for
-from cutheal.harness.nodecore_program.keywords import with_variant
+from cutheal.harness.resolver.clusters import resolve
 
 Medians = Mapping[str, Any]
 """The medians of a case: `measured`, `floor` and `ratio`."""
@@ -136,10 +135,8 @@ class BenchRun:
         return self.session.options.directory
 
     def cluster(self, **shape: Any) -> AbstractContextManager[Cluster]:
-        """Return a context manager for a new cluster. The keywords are those of `ClusterSpec`."""
-        return closing(
-            self.session.cluster(ClusterSpec(**with_variant(shape)), owner=f"cutheal bench {self.bench}")
-        )
+        """Return a context manager for a new cluster. The keywords are those of the `cluster` mark."""
+        return closing(self.session.cluster(resolve(**shape), owner=f"cutheal bench {self.bench}"))
 
     def compare(self, case: BenchCase, measured: Callable[[], float], baseline: Callable[[], float]) -> None:
         """Measure a subject and its baseline with two different functions."""

@@ -35,7 +35,7 @@ KEY_PREFIX = "com.alibaba.nacos.naming.iplist.ephemeral.public##"
 
 @contextmanager
 def filled_cluster(run: BenchRun, instances: int, **spec: object) -> Iterator[Cluster]:
-    """Start a cluster and fill it. The keywords are those of `ClusterSpec`."""
+    """Start a cluster and fill it. The keywords are those of the `cluster` mark."""
     with run.cluster(**spec) as cluster:
         fill(cluster, instances)
         yield cluster

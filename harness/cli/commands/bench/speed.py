@@ -8,8 +8,9 @@ from pathlib import Path
 from cutheal.harness.cli.commands.bench.failover import form_and_fail_over, installed_systems
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal, SamplePair, wait_real_s
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.programs import Command, ExternalProgram
 from cutheal.harness.programs.distributed import DistributedSystem
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.forms import Command
 
 SPEEDS = (5, 10)
 REQUESTS = 20_000

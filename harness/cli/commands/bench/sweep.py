@@ -17,8 +17,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import pluralize
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cli.commands.bench import sweep_application
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal, SamplePair
 from cutheal.harness.cli.commands.bench.plugin_overhead import plain_environment, write_minimal_config
@@ -28,6 +27,7 @@ from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.platforms import why_linux_is_needed
 from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
+from cutheal.output.excerpt import pluralize
 
 APPLICATION_TESTS = (100, 1000)
 TESTS = 200

@@ -15,8 +15,9 @@ from cutheal.harness.cli.commands.bench.registry_fill import (
     filled_cluster,
     instance_json_bytes,
 )
-from cutheal.harness.cluster import Cluster, spec
+from cutheal.harness.cluster import Cluster
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
+from cutheal.harness.resolver import settings
 
 VERIFY_NODES = (3, 20)
 VERIFY_INSTANCES = (10, 1_000, 100_000)
@@ -38,8 +39,8 @@ VERIFY_CONFIG = {
 def verify(run: BenchRun) -> None:
     """Compare the cost of a verify period in an idle cluster with many and with few instances."""
     for nodes in run.sizes.nodes or VERIFY_NODES:
-        scale_with_headroom = 4 * spec.min_time_scale(nodes, usable_cores())
-        scale = min(1.0, max(spec.TIME_SCALE_DEFAULT, scale_with_headroom))
+        scale_with_headroom = 4 * settings.min_time_scale(nodes, usable_cores())
+        scale = min(1.0, max(settings.TIME_SCALE_DEFAULT, scale_with_headroom))
         spec_options = {"nodes": nodes, "time_scale": scale, "config": VERIFY_CONFIG}
         with filled_cluster(run, BASELINE_INSTANCES, **spec_options) as few:
             for instances in run.sizes.instances or VERIFY_INSTANCES:

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
-from cutheal.clock import SPEED_MAX
+from cutheal.execution.clock import SPEED_MAX
 from cutheal.harness.machine.clocks import skew
 from cutheal.harness.machine.clocks.dilation import REAL_TIME, ClusterTime, dilation_problem
 from cutheal.harness.machine.kernel import linux, namespaces

@@ -17,12 +17,12 @@ from cutheal.harness.cli.commands.doctor.finding import (
     rate_resource,
     warning,
 )
-from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT, TIME_SCALE_MIN
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.cpus.slots import capacity_for
 from cutheal.harness.machine.cpus.stall_canary import NOISE_REAL_S, Canary
 from cutheal.harness.machine.kernel.macos import query
 from cutheal.harness.machine.waits.waiting import wait_for
+from cutheal.harness.resolver.settings import TIME_SCALE_DEFAULT, TIME_SCALE_MIN
 
 MB = 1 << 20
 

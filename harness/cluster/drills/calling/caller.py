@@ -9,7 +9,7 @@ from collections.abc import Callable, Generator
 from contextlib import suppress
 from functools import partial
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.checkers.history import Call, HistoryClosed, HistoryWriter, Kind
 from cutheal.harness.cluster.drills.calling.failures import failure_of, raised, rejected
 from cutheal.harness.cluster.drills.calling.ledger import Ledger

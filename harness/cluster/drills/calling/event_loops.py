@@ -10,14 +10,14 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 
-from cutheal.coroutines import running_loop
+from cutheal.execution.coroutines import running_loop
 from cutheal.harness.cluster.drills.calling.numbers import new_number, parse_numbers
 from cutheal.harness.cluster.drills.plan import CALL, DrillPlan
 from cutheal.harness.cluster.drills.verdict.obstacles import FIRST_CALLS_WITHIN_REAL_S, inconclusive
 from cutheal.harness.machine.waits.interruption import CallBlocked
 from cutheal.harness.machine.waits.watchdog import interrupting
 from cutheal.harness.programs.protocol import Unsupported
-from cutheal.stacks import describe_blocked
+from cutheal.output.stacks import describe_blocked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -2,10 +2,10 @@
 
 from contextlib import suppress
 
-from cutheal.excerpt import excerpt
 from cutheal.harness.cluster.drills.verdict.observations import Failure
 from cutheal.harness.http.request_count import RequestCount
 from cutheal.harness.programs.rejections import rejection_of
+from cutheal.output.excerpt import excerpt
 
 MESSAGE_CHARS_MAX = 200
 FIRST_ERROR_STATUS = 400

@@ -14,7 +14,7 @@ from itertools import takewhile
 from math import ceil
 from traceback import StackSummary
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.drills.calling.failures import raised
 from cutheal.harness.cluster.drills.calling.numbers import NotNumbers, new_number, parse_numbers
 from cutheal.harness.cluster.drills.calling.user_function import UserFunction

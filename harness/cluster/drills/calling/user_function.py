@@ -8,10 +8,10 @@ from functools import partial
 from traceback import StackSummary
 from typing import Any, TypeVar
 
-from cutheal.coroutines import resolve_in_test_loop
+from cutheal.execution.coroutines import resolve_in_test_loop
 from cutheal.harness.cluster.drills.calling.greenlets import GreenletCalls, is_patched
 from cutheal.harness.machine.waits.interruption import InterruptibleCalls
-from cutheal.stacks import stack_of_coroutine
+from cutheal.output.stacks import stack_of_coroutine
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -1,6 +1,6 @@
 """Waits for the two moments of a failover that an application would otherwise meet only by chance."""
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.drills.application import SAMPLE_CALLS, Application
 from cutheal.harness.cluster.drills.staging.usage import BATCH_REAL_S, Usage
 from cutheal.harness.cluster.drills.verdict.observations import TEST_PROCESS, OpenConnection, Period

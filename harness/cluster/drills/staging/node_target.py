@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.drills.application import Application
 from cutheal.harness.cluster.drills.plan import CALL, DrillPlan
 from cutheal.harness.cluster.drills.verdict import obstacles
@@ -11,7 +11,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.failover import step_timeout_s
 from cutheal.harness.programs.protocol import Unsupported
-from cutheal.verdicts import Case, Observation
+from cutheal.outcomes.verdicts import Case, Observation
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -76,7 +76,7 @@ class NodeTarget:
             away=away,
             node=node.name,
             has_twin=any(
-                other is not node and other.is_running and other.program == node.program
+                other is not node and other.is_running and other.state.spec.family == node.state.spec.family
                 for other in self._application.nodes
             ),
             doubts=tuple(Observation(Case.DETAIL, text) for text in facts),

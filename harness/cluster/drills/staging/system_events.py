@@ -4,8 +4,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from math import inf
 
-from cutheal.clock import monotonic
-from cutheal.coroutines import resolve_awaitable
+from cutheal.execution.clock import monotonic
+from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.cluster.drills.application import Application
 from cutheal.harness.cluster.drills.staging import hard_moments
 from cutheal.harness.cluster.drills.staging.usage import Usage
@@ -16,8 +16,8 @@ from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
 from cutheal.harness.cluster.systems.failover import Failover, FailoverKind, step_timeout_s
 from cutheal.harness.cluster.systems.formation import Formation
 from cutheal.harness.cluster.systems.restoration import restore_system, start_all, wait_all_back
-from cutheal.harness.programs.part import Part
-from cutheal.verdicts import Case, Observation
+from cutheal.harness.plan.group import Part
+from cutheal.outcomes.verdicts import Case, Observation
 
 OUTAGE_REAL_S = 2.0
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection
 from dataclasses import replace
 
+from cutheal.harness.cluster.check_log import Checks
 from cutheal.harness.cluster.drills.application import Application
 from cutheal.harness.cluster.drills.plan import CALL, DrillPlan
 from cutheal.harness.cluster.drills.staging.system_events import Stage
@@ -19,9 +20,9 @@ from cutheal.harness.cluster.drills.verdict.obstacles import inconclusive
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.restoration import restore_system
-from cutheal.harness.programs.part import Part
+from cutheal.harness.plan.group import Part
 from cutheal.harness.programs.protocol import Unsupported
-from cutheal.verdicts import Case, Observation
+from cutheal.outcomes.verdicts import Case, Observation
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -40,7 +41,7 @@ def check_system(parts: ClusterParts, system: Part, event: str) -> None:
         raise Unsupported(
             "the default cluster cannot be drilled; use program=cutheal.systems.Nodecore()", call=CALL
         )
-    if len(system.voters or system.programs) < 2 and event != "outage":
+    if len(system.voters or system.members) < 2 and event != "outage":
         raise Unsupported(
             f"{system} has only one server, so no replica could take over; add servers with nodes=", call=CALL
         )
@@ -61,7 +62,7 @@ class SystemTarget:
     def prepare(self, should_stop: Callable[[Snapshot], bool]) -> None:
         """Raise Inconclusive unless the application talks to the server that the event would hit."""
         stage = self._stage
-        stage.key = self._parts.leaders.key_or_default(list(self._system.programs), self._plan.key)
+        stage.key = self._parts.leaders.key_or_default(list(self._system.members), self._plan.key)
         voters = self._system.voters
         leader = self._parts.leaders.survey(voters, key=stage.key).leader if voters else None
         usage = stage.usage = self._sample(leader, should_stop)
@@ -137,7 +138,7 @@ class SystemTarget:
         return sample_usage(self._parts, self._application, traffic, self._writers(leader), should_stop)
 
     def _writers(self, leader: str | None) -> Collection[str]:
-        return self._system.programs if self._system.any_node_takes_writes or leader is None else [leader]
+        return self._system.members if self._system.any_node_takes_writes or leader is None else [leader]
 
     def _stale(self, connections: list[OpenConnection], staged: Staged) -> list[OpenConnection]:
         """Return the connections on which a write would fail. A client may choose a replica on purpose."""
@@ -146,7 +147,8 @@ class SystemTarget:
             return []
         # A client that finds the leader itself, as those of a check do, stays connected to every server.
         # And a slow tool of cutheal's can look like a subprocess.
-        counts_direct = is_silent and self._system.needs_operator and not self._parts.workloads
+        is_checked = bool(self._parts.features[Checks].workloads)
+        counts_direct = is_silent and self._system.needs_operator and not is_checked
         return [
             connection
             for connection in connections

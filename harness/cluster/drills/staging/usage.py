@@ -4,7 +4,8 @@ from collections.abc import Callable, Collection
 from contextlib import ExitStack
 from typing import NamedTuple
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
+from cutheal.harness.cluster.check_log import Checks
 from cutheal.harness.cluster.drills.application import SAMPLE_CALLS, Application
 from cutheal.harness.cluster.drills.verdict.observations import TEST_PROCESS, Snapshot
 from cutheal.harness.cluster.parts import ClusterParts
@@ -42,7 +43,7 @@ def sample_usage(
     """Watch a few calls, and more if none reaches an expected server. Checks and `done()` pause for that."""
     with ExitStack() as pauses:
         pauses.enter_context(application.without_readings())
-        for workload in parts.workloads:
+        for workload in parts.features[Checks].workloads:
             pauses.enter_context(workload._paused())  # noqa: SLF001 - it is not meant for tests
         since, packets_before = monotonic(), traffic.packets_by_route()
 

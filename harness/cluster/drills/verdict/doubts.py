@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.cluster.drills.verdict import evidence
 from cutheal.harness.cluster.drills.verdict.observations import Period, Snapshot, Staged, Surroundings
 from cutheal.harness.cluster.drills.verdict.recovery import STEADY_CALLS, successes_while_away
-from cutheal.verdicts import Case, Observation
+from cutheal.outcomes.verdicts import Case, Observation
+from cutheal.output.excerpt import pluralize
 
 SLOW_READING_REAL_S = 5.0
 

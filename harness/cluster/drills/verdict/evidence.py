@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import takewhile
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.cluster.drills.verdict.observations import (
     SUBPROCESS,
     TEST_PROCESS,
@@ -17,6 +16,7 @@ from cutheal.harness.cluster.drills.verdict.observations import (
     WorkLog,
 )
 from cutheal.harness.cluster.drills.verdict.recovery import Attempt
+from cutheal.output.excerpt import pluralize
 
 HANGS_AFTER_REAL_S = 1.0
 CALLS_SHOWN_MAX = 3

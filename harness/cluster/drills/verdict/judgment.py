@@ -4,14 +4,14 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.cluster.drills.results import DrillResult, DrillVerdict
 from cutheal.harness.cluster.drills.verdict import evidence, recovery
 from cutheal.harness.cluster.drills.verdict.account import Account, account_of
 from cutheal.harness.cluster.drills.verdict.doubts import doubts_of, has_missed_write
 from cutheal.harness.cluster.drills.verdict.observations import Snapshot, Staged, Surroundings, WorkLog
 from cutheal.harness.cluster.drills.verdict.recovery import Attempt
-from cutheal.verdicts import Case, Observation, decide
+from cutheal.outcomes.verdicts import Case, Observation, decide
+from cutheal.output.excerpt import pluralize
 
 
 class Transcript(NamedTuple):

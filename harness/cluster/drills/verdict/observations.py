@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cutheal.verdicts import Observation
+from cutheal.outcomes.verdicts import Observation
 
 TEST_PROCESS = "the test's process"
 SUBPROCESS = "a subprocess of the test"

@@ -1,10 +1,10 @@
 """The reasons why a drill cannot reach a verdict. Each is one line with a remedy."""
 
-from cutheal.excerpt import pluralize
 from cutheal.harness.checkers.verdict import Inconclusive
 from cutheal.harness.cluster.drills.verdict.observations import Snapshot, Staged
 from cutheal.harness.cluster.drills.verdict.recovery import successes_while_away
-from cutheal.verdicts import INCONCLUSIVE
+from cutheal.outcomes.verdicts import INCONCLUSIVE
+from cutheal.output.excerpt import pluralize
 
 FIRST_CALLS_WITHIN_REAL_S = 10.0
 """A call before the event gets at least this long, because it may have to import and to connect."""

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from functools import partial
 from itertools import chain, cycle
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
 from cutheal.harness.cluster.replication.clients.player import Player
@@ -16,7 +16,7 @@ from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import STREAM_STORIES
 from cutheal.harness.cluster.replication.rules.writer_health import TIMEOUT_AFTER
 from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

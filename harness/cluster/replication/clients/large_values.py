@@ -10,11 +10,11 @@ from dataclasses import replace
 from hashlib import shake_128
 from zlib import crc32
 
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt
 from cutheal.harness.checkers.history import Call, Json
 from cutheal.harness.cluster.replication.rules.keys import Keys
 from cutheal.harness.workload.clients import FunctionClient
 from cutheal.harness.workload.workload import Indeterminate, Refused
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

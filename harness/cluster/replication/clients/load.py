@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import cycle, islice
 from typing import NamedTuple
 
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt
 from cutheal.harness.checkers.operation import Outcome
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
@@ -13,7 +12,8 @@ from cutheal.harness.cluster.replication.clients.store_client import StoreClient
 from cutheal.harness.cluster.replication.results import ResultBuilder
 from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import Story
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -3,8 +3,7 @@
 from collections.abc import Sequence
 from functools import partial
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import pluralize
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
 from cutheal.harness.cluster.replication.clients.sender import Sender
 from cutheal.harness.cluster.replication.clients.store_client import StoreClient
@@ -14,6 +13,7 @@ from cutheal.harness.cluster.replication.rules.stories import Story
 from cutheal.harness.cluster.replication.rules.unfinished_stories import UnfinishedStories
 from cutheal.harness.cluster.replication.rules.writer_health import WriterHealth
 from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
+from cutheal.output.excerpt import pluralize
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -3,13 +3,13 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from cutheal.excerpt import excerpt
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.history import Call
 from cutheal.harness.checkers.operation import frozen
 from cutheal.harness.cluster.checks.replicas import change_of
 from cutheal.harness.cluster.replication.clients.store_client import StoreClient
 from cutheal.harness.workload.workload import WorkloadStuck
+from cutheal.output.excerpt import excerpt
 
 _REASON_CHARS_MAX = 120
 

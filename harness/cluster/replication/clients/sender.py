@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.cluster.checks.replicas import change_of
 from cutheal.harness.cluster.replication.clients.store_client import StoreClient

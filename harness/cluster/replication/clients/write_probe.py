@@ -6,13 +6,13 @@ from concurrent.futures import Future
 from functools import partial
 from typing import NamedTuple
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import join_words
+from cutheal.execution.clock import monotonic
 from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
 from cutheal.harness.cluster.replication.clients.store_client import StoreClient
 from cutheal.harness.cluster.replication.rules.stories import PROBE
 from cutheal.harness.cluster.replication.timing import POLL_REAL_S
+from cutheal.output.excerpt import join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -8,8 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import join_words
+from cutheal.execution.clock import monotonic
 from cutheal.harness.checkers import Outcome, Value, Verdict, require
 from cutheal.harness.checkers.eventual.checker import check_eventual, describe_value
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
@@ -26,7 +25,8 @@ from cutheal.harness.cluster.replication.judging.rejoin import await_return
 from cutheal.harness.cluster.replication.judging.suspects import Suspects, find_stuck
 from cutheal.harness.cluster.replication.store.checked_store import CALL
 from cutheal.harness.cluster.replication.store.data_files import has_data_files
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
+from cutheal.output.excerpt import join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Sequence
 
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt, join_words
 from cutheal.harness.checkers.formatting import abbreviate
 from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.replication.clients.store_client import StoreClient
@@ -12,6 +11,7 @@ from cutheal.harness.cluster.replication.judging.check import Check
 from cutheal.harness.cluster.replication.judging.failure import failure_with_lines
 from cutheal.harness.cluster.replication.judging.suspects import Suspects
 from cutheal.harness.cluster.replication.rules.keys import Change
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt, join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.store_client import StoreClient
 from cutheal.harness.cluster.replication.judging.moments import Moment

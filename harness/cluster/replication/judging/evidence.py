@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Sequence
 from itertools import permutations
 
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt, join_words
 from cutheal.harness.checkers import Operation
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.formatting import abbreviate
@@ -18,7 +17,8 @@ from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.machine.kernel.linux import LINUX
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt, join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -123,7 +123,7 @@ def account_for_comparisons(check: Check) -> None:
             "tombstones, leave them out of data=",
             excerpt(listed[0].removesuffix("; "), LINE_CHARS_MAX),
         )
-    known = store.system.programs if store.system and store.choice.declared else store.names
+    known = store.system.members if store.system and store.choice.declared else store.names
     if others := [node.name for node in store.parts.nodes if node.name not in known]:
         verdict.note_fact(
             f"not compared, because they do not seem to belong to the store: {join_words(others)}"
@@ -187,7 +187,7 @@ def _account_for_stand_ins(check: Check) -> None:
     store, replicas = check.store, check.client.replicas
     # A system's clients may get the addresses of helpers, such as sentinels, which the faults have then hit.
     serving = set(replicas.stand_ins.values()) - set(store.names)
-    if store.system and (unhurt := sorted(serving & store.system.programs.keys())):
+    if store.system and (unhurt := sorted(serving.intersection(store.system.members))):
         check.verdict.observe(
             Case.UNCHECKED_DATA,
             f"the reads were served by {join_words(unhurt)}, which the check did not take for a node of the "

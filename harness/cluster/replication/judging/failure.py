@@ -4,8 +4,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain, groupby
 from textwrap import wrap
 
-from cutheal.excerpt import LINE_CHARS_MAX, WRAP_COLUMNS, excerpt, pluralize
-from cutheal.failure_facts import with_facts
 from cutheal.harness.checkers import Anomaly, Finding, Operation, Value
 from cutheal.harness.checkers.eventual.checker import describe_ending, describe_problems, describe_value
 from cutheal.harness.checkers.eventual.excuses import excuses_for
@@ -20,6 +18,8 @@ from cutheal.harness.cluster.replication.judging.moments import Event
 from cutheal.harness.cluster.replication.judging.suspects import NO_SUSPECTS, Suspects, quote_logs
 from cutheal.harness.cluster.replication.rules.stories import LOAD_STORIES, PROBE
 from cutheal.harness.cluster.replication.store.checked_store import CALL
+from cutheal.outcomes.failure_facts import with_facts
+from cutheal.output.excerpt import LINE_CHARS_MAX, WRAP_COLUMNS, excerpt, pluralize
 
 STORIES_TOLD = 3
 """For each kind of finding, so many stories are told in full. The others are named."""

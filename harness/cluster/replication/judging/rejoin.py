@@ -9,9 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import join_words, pluralize
-from cutheal.failure_facts import with_facts
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.judging.check import Check
 from cutheal.harness.cluster.replication.judging.failure import (
@@ -24,6 +22,8 @@ from cutheal.harness.cluster.systems.failover import step_timeout_s
 from cutheal.harness.cluster.systems.formation import Formation, NotYet
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.programs.protocol import View
+from cutheal.outcomes.failure_facts import with_facts
+from cutheal.output.excerpt import join_words, pluralize
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -12,7 +12,7 @@ Each of them can happen only so often, so every wait ends.
 import math
 from collections.abc import Sequence
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.judging.agreement import fail_unless_correct
 from cutheal.harness.cluster.replication.judging.check import Check

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from cutheal.excerpt import UNWRAPPED_CHARS_MAX, excerpt, join_words, pluralize
 from cutheal.harness.checkers.eventual.stuck_nodes import stuck_nodes
 from cutheal.harness.checkers.history import History
 from cutheal.harness.cluster.logged_warnings import new_warnings
@@ -13,6 +12,7 @@ from cutheal.harness.cluster.replication.store.leadership import Leadership
 from cutheal.harness.machine.logs.logs import Mark
 from cutheal.harness.machine.logs.notable_lines import Weight, notable_lines
 from cutheal.harness.machine.logs.repeated_lines import RepeatedLine, repeated_lines
+from cutheal.output.excerpt import UNWRAPPED_CHARS_MAX, excerpt, join_words, pluralize
 
 LINES_QUOTED = 4
 """So many lines of each log are quoted."""

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt, printable
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.formatting import abbreviate
 from cutheal.harness.cluster.nodes.node import Node
@@ -20,8 +19,9 @@ from cutheal.harness.cluster.replication.store.data_files import Files, describe
 from cutheal.harness.cluster.shared_files import is_named_like_data
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.programs.node_hooks._cutheal_journal import LOG, READ, WRITE
-from cutheal.harness.programs.protocol import View, names_of_container
-from cutheal.verdicts import Case
+from cutheal.harness.programs.protocol import View
+from cutheal.outcomes.verdicts import Case
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt, printable
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -78,7 +78,7 @@ class WipeAudit:
         """Remember the nodes' files, before a scenario with wipes writes anything."""
         nodes = self._store.nodes
         # Our own programs use their directories, and a wipe also removes a container's own files.
-        if all(node.lifecycle.is_users and not names_of_container(node.program) for node in nodes):
+        if all(node.state.spec.is_users and not node.state.spec.container for node in nodes):
             self._first_files = {node: describe_files(node.data_dir) for node in nodes}
 
     def before_wipe(self, node: Node) -> None:

@@ -7,7 +7,7 @@ of `TWO_NODE_RACES` go to two nodes, and those of `ONE_NODE_RACES` go to the sam
 from collections.abc import Iterator, Sequence
 from itertools import cycle, islice, zip_longest
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
 from cutheal.harness.cluster.replication.clients.concurrent_writes import Row, in_lockstep
@@ -25,7 +25,7 @@ from cutheal.harness.cluster.replication.staging.stage import (
     Round,
     Stage,
 )
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

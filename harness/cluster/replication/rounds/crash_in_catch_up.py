@@ -24,7 +24,7 @@ from cutheal.harness.cluster.replication.staging.stage import (
 from cutheal.harness.cluster.replication.store.data_files import Files, describe_files, has_data_files
 from cutheal.harness.cluster.replication.timing import PATIENCE_GROWTH
 from cutheal.harness.programs.protocol import Capability
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -4,6 +4,7 @@ It records the nodes' disks during a short run, in which the store goes through 
 dangerous. `crash_trial.py` then checks the store at one instant of that recording after another.
 """
 
+from cutheal.harness.cluster.crash_points.points import crash_points_of
 from cutheal.harness.cluster.crash_points.run import CrashPointRun
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients import load
@@ -13,7 +14,7 @@ from cutheal.harness.cluster.replication.rounds.failover import restart_after_re
 from cutheal.harness.cluster.replication.rules.stories import MANY_CHANGES
 from cutheal.harness.cluster.replication.staging.stage import REPLICATION_ATTEMPT, Stage
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -39,8 +40,7 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
     This finds two steps on disk that are in the wrong order, or that have to be one. With `power_loss`, it
     also finds a change that is acknowledged before it is synced.
     """
-    budget_real_s, part = stage.points.budget_real_s, stage.points.part
-    points = stage.store.parts.crash_points(power_loss=power_loss, budget_real_s=budget_real_s, part=part)
+    points = crash_points_of(stage.store.parts, stage.points, power_loss=power_loss)
     is_recorded = False
     try:
         with points:

@@ -33,7 +33,7 @@ from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.store.checked_store import CheckedStore
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.workload.workload import Indeterminate, Refused
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -152,7 +152,7 @@ def _check(trial: Check) -> None:
 def _check_after_restart(trial: Check) -> None:
     """Require that the further changes survive a kill. They do not if they were appended to a torn tail."""
     kill_all(trial.store.parts)
-    start_all(trial.store.parts, {node.name: node.program for node in trial.store.parts.nodes})
+    start_all(trial.store.parts)
     if _why_operator_is_needed(trial.store):
         kill_all(trial.store.parts, reports_crashes=False)
         return

@@ -4,8 +4,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import cycle
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import LINE_CHARS_MAX, excerpt, join_words
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients import load
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
@@ -18,7 +17,8 @@ from cutheal.harness.cluster.replication.rules.keys import Change, Keys
 from cutheal.harness.cluster.replication.rules.stories import LARGE_VALUES, MANY_CHANGES
 from cutheal.harness.cluster.replication.staging.stage import REPLICATION_ATTEMPT, Round, Stage
 from cutheal.harness.programs.wrapped_errors import is_error_of
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
+from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt, join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -5,7 +5,7 @@ from cutheal.harness.cluster.replication.clients.sample_writes import Sample
 from cutheal.harness.cluster.replication.judging.moments import Event
 from cutheal.harness.cluster.replication.rules.stories import DELETE, RESTORE, WRITE, Story
 from cutheal.harness.cluster.replication.staging.stage import Stage
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -7,7 +7,7 @@ may be due to the key, whose shard is out of reach, while the same node accepts 
 from collections.abc import Callable, Container, Mapping
 from typing import NamedTuple
 
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 
 class Tactics(NamedTuple):

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import AbstractContextManager, contextmanager
 from itertools import cycle, islice
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.checkers import Outcome
 from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.checks.replica_reads import longest_fault_real_s
@@ -28,7 +28,7 @@ from cutheal.harness.cluster.replication.timing import POLL_REAL_S
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.topology import Grudge
 from cutheal.harness.programs.protocol import View
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -1,10 +1,10 @@
 """Waits for the nodes that should take over from a leader, and reports it if they accept no write."""
 
-from cutheal.clock import monotonic
-from cutheal.excerpt import join_words
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.staging.stage import Stage
-from cutheal.verdicts import Case
+from cutheal.outcomes.verdicts import Case
+from cutheal.output.excerpt import join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

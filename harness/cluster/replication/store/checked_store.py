@@ -7,7 +7,7 @@ from cutheal.harness.checkers.promises import Promises
 from cutheal.harness.cluster.checks.store_choice import REPLICATION_CALL, StoreChoice
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.programs.part import Part
+from cutheal.harness.plan.group import Part
 
 CALL = REPLICATION_CALL
 

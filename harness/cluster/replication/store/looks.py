@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.checks.replicas import Replicas
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.rules.look import Look, NodeContents

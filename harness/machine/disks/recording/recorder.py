@@ -8,7 +8,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import NamedTuple
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.disks import fuse_protocol as fuse
 from cutheal.harness.machine.disks.fuse_protocol import Opcode, Request
 from cutheal.harness.machine.disks.inodes import ROOT

@@ -4,12 +4,12 @@ import re
 from hashlib import blake2b
 from typing import NamedTuple
 
-from cutheal.excerpt import printable
 from cutheal.harness.machine.disks.ext4 import BLOCK, DurableState
 from cutheal.harness.machine.disks.file_content import FileContent
 from cutheal.harness.machine.disks.power_states import PowerState
 from cutheal.harness.machine.disks.recording.control import Remains
 from cutheal.harness.machine.disks.simulated_disk import SimulatedDisk
+from cutheal.output.excerpt import printable
 
 _UNDONE = {
     "made": "`{}` does not exist",

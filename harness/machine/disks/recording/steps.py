@@ -6,7 +6,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import NamedTuple
 
-from cutheal.excerpt import printable
+from cutheal.output.excerpt import printable
 
 
 class Action(StrEnum):

@@ -10,8 +10,7 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from cutheal.clock import monotonic, wall_ns
-from cutheal.excerpt import printable
+from cutheal.execution.clock import monotonic, wall_ns
 from cutheal.harness.machine.disks.power_states import PowerState
 from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint
 from cutheal.harness.machine.disks.recording.control import REQUESTS_FILE, Remains, Spacing
@@ -19,6 +18,7 @@ from cutheal.harness.machine.disks.recording.file_trees import differing_paths, 
 from cutheal.harness.machine.disks.recording.recorder import Mark, Occasion, Recorder
 from cutheal.harness.machine.disks.recording.replay import MissingFile, Replay
 from cutheal.harness.machine.disks.recording.request_log import LoggedRequest, read_requests
+from cutheal.output.excerpt import printable
 
 FILE_TIME_LAG_S = 0.05
 """The kernel stamps files with a coarse clock, which is behind the exact one by less than this."""

@@ -6,8 +6,8 @@ from functools import cache
 from pathlib import Path
 
 import cutheal
-from cutheal.errors import CuthealError
 from cutheal.harness.machine.platforms import why_linux_is_needed
+from cutheal.outcomes.errors import CuthealError
 
 TRIAL_MODULE = "cutheal.harness.network.namespaces.hosts.trial"
 

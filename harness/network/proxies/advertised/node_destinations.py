@@ -12,8 +12,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from cutheal.atomic_write import write_atomically
-from cutheal.excerpt import join_words
+from cutheal.files.atomic_write import write_atomically
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.logs.logs import LogFollower
@@ -22,7 +21,8 @@ from cutheal.harness.machine.sockets.destination_watch import PORTS_SUFFIX, UNSE
 from cutheal.harness.machine.sockets.sockets import ANY
 from cutheal.harness.network.proxies.advertised.bypass_detector import Bypass
 from cutheal.harness.programs.node_hooks._cutheal_journal import DESTINATIONS_SUFFIX, JOURNAL_VARIABLE
-from cutheal.verdicts import Case, Observation
+from cutheal.outcomes.verdicts import Case, Observation
+from cutheal.output.excerpt import join_words
 
 TCP, UDP = "tcp", "udp"
 

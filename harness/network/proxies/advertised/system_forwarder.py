@@ -5,7 +5,7 @@ from collections.abc import Callable
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
 from cutheal.harness.network.forwarding.forwarded_primary import Primary
 from cutheal.harness.network.proxies.advertised.address_proxy_process import AddressProxyProcess
-from cutheal.harness.programs.plan import Address
+from cutheal.harness.programs.node_plan import Address
 
 
 class SystemForwarder:

@@ -23,7 +23,7 @@ It differs from Toxiproxy 2.12.0 on purpose in these ways:
 - A proxy that runs out of file descriptors resumes accepting when some are free. Toxiproxy never does.
 """
 
-from cutheal.errors import CuthealError
+from cutheal.outcomes.errors import CuthealError
 
 BACKEND = "embedded"
 """The name that `/version` reports."""

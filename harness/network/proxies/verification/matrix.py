@@ -11,9 +11,9 @@ from typing import Any, Self
 
 from msgspec import Struct, to_builtins
 
-from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.faults.topology import Edge
+from cutheal.outcomes.errors import CuthealError
 
 LEGEND = (
     "rows are sources, columns are targets; the letters stand for connect, request, reply: o ok, r refused, "

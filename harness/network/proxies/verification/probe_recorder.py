@@ -11,14 +11,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Self
 
-from cutheal.clock import monotonic
-from cutheal.errors import CuthealError
+from cutheal.execution.clock import monotonic
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.event_loop import EventLoop, Listener
 from cutheal.harness.machine.sockets.ports import HOST
 from cutheal.harness.network.forwarding.tcp_forwarder import TcpForwarder, ignore_data
 from cutheal.harness.network.proxies.verification.probe_protocols import RecordedProbe
 from cutheal.harness.network.proxies.verification.probe_rounds import PROBE_TIMEOUT_S, RECEIVE_BYTES
+from cutheal.outcomes.errors import CuthealError
 
 GREETING_DELAY_MAX_S = 0.03
 """A server that speaks first, as in HTTP/2 and MySQL, normally starts within this time."""

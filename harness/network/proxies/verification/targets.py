@@ -13,7 +13,6 @@ from typing import TypeVar
 
 from msgspec import structs
 
-from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import Channel, Link, Target, socket_address
 from cutheal.harness.http.wire import http_request
 from cutheal.harness.machine.sockets.connection_watch import hide_from_watches
@@ -33,6 +32,7 @@ from cutheal.harness.network.proxies.verification.probe_recorder import (
 )
 from cutheal.harness.network.proxies.verification.probe_rounds import ProbeExchange, run_round
 from cutheal.harness.programs.protocol import PROBE_PATH, Probing
+from cutheal.outcomes.errors import CuthealError
 
 T = TypeVar("T")
 

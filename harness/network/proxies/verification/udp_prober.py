@@ -12,7 +12,7 @@ from contextlib import suppress
 from itertools import count
 from typing import NamedTuple
 
-from cutheal.clock import monotonic
+from cutheal.execution.clock import monotonic
 from cutheal.harness.faults.node_links import Link, socket_address
 from cutheal.harness.machine.sockets.ports import HOST
 from cutheal.harness.network.forwarding.udp_sockets import DATAGRAM_BYTES_MAX

@@ -1,0 +1,1 @@
+"""Tests of the resolver and the plan. They start no cluster."""
