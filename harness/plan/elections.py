@@ -74,25 +74,30 @@ def group_label(group: Electorate) -> str:
 
 def _elections(voters: Sequence[Voter]) -> list[list[Voter]]:
     """Divide voters that have the same source."""
-    families = _families(voters)
-    elections = [family for family in families if len(family) > 1 and _may_lead(family)]
+    sibling_sets = _sibling_sets(voters)
+    elections = [siblings for siblings in sibling_sets if len(siblings) > 1 and _may_lead(siblings)]
     rest: list[Voter] = []
-    for family in [family for family in families if family not in elections]:
-        # This is a primary next to its replicas, or nodes that only ever follow, such as observers.
-        candidates = (other for other in elections if _runs_same_software(family[0], other[0]))
-        fallback = rest if _may_lead(family) or not elections else elections[0]
-        next(candidates, fallback).extend(family)
+    for siblings in [siblings for siblings in sibling_sets if siblings not in elections]:
+        same_software = [other for other in elections if _runs_same_software(siblings[0], other[0])]
+        if same_software:  # This is a primary next to its replicas.
+            same_software[0].extend(siblings)
+        elif elections and not _may_lead(siblings):  # These are observers, which only follow.
+            elections[0].extend(siblings)
+        else:  # These are single nodes, which elect one among themselves.
+            rest.extend(siblings)
     return [*elections, rest] if rest else elections
 
 
-def _families(voters: Sequence[Voter]) -> list[list[Voter]]:
+def _sibling_sets(voters: Sequence[Voter]) -> list[list[Voter]]:
     """Return the sets of voters that have equal programs, or names that differ only in a number."""
-    families: list[list[Voter]] = []
+    sibling_sets: list[list[Voter]] = []
     for voter in voters:
-        related = [family for family in families if any(_are_siblings(voter, other) for other in family)]
-        families = [family for family in families if family not in related]
-        families.append([*(other for family in related for other in family), voter])
-    return families
+        related = [
+            siblings for siblings in sibling_sets if any(_are_siblings(voter, other) for other in siblings)
+        ]
+        sibling_sets = [siblings for siblings in sibling_sets if siblings not in related]
+        sibling_sets.append([*(other for siblings in related for other in siblings), voter])
+    return sibling_sets
 
 
 def _are_siblings(voter: Voter, other: Voter) -> bool:
@@ -103,8 +108,8 @@ def _stem(name: str) -> str:
     return _NUMBER.sub("", name)
 
 
-def _may_lead(family: Sequence[Voter]) -> bool:
-    return any(voter.is_declared or voter.has_led for voter in family)
+def _may_lead(siblings: Sequence[Voter]) -> bool:
+    return any(voter.is_declared or voter.has_led for voter in siblings)
 
 
 def _runs_same_software(voter: Voter, other: Voter) -> bool:

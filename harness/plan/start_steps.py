@@ -40,9 +40,10 @@ def start_steps(nodes: Mapping[str, NodeSpec]) -> dict[Step, list[Step]]:
         for name, spec in nodes.items()
         if (part := spec.part)
     }
-    starts = {}
+    system_nodes, starts = list(forming), {}
     for name, spec in nodes.items():
-        awaited = (*(() if spec.part else forming), *_awaited_by(spec, nodes))
+        implied = [] if spec.part else system_nodes  # An application waits for every system.
+        awaited = (*implied, *_awaited_by(spec, nodes))
         starts[name] = Step((name,), tuple(dict.fromkeys(awaited)))
     for name, spec in nodes.items():
         if spec.form and name not in forming:
@@ -63,8 +64,8 @@ def start_steps(nodes: Mapping[str, NodeSpec]) -> dict[Step, list[Step]]:
 
 
 def _awaited_by(spec: NodeSpec, nodes: Mapping[str, NodeSpec]) -> tuple[str, ...]:
-    system_keys = {other.part.key for other in nodes.values() if other.part}
-    awaited = tuple(name for name in spec.after if name not in system_keys)
+    systems = {other.part.key: other.part.members for other in nodes.values() if other.part}
+    awaited = tuple(name for key in spec.after for name in systems.get(key, [key]))
     if unknown := [name for name in awaited if name not in nodes]:
         raise ProgramError(f"after: expected nodes among {', '.join(nodes)}, got {unknown[0]!r}")
     if spec.name in awaited:  # Nodes that the rest of their family waits for do not wait for each other.

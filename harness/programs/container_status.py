@@ -163,16 +163,21 @@ def evaluate(expected: Expectations, observed: Observations) -> ContainerReport:
     never_idles = may_never_idle and observed.no_progress_real_s >= LONG_IDLE_REAL_S
     has_passed = observed.check is CheckResult.PASSED
 
+    must_listen = expected.is_server and expected.is_required
+    keeps_crashing = never_idles and observed.is_crash_looping and not must_listen
+    is_worker = not expected.is_server and (expected.was_worker or has_passed or is_idle or never_idles)
+    gives_up_on_port = (is_long_idle or never_idles) and (has_passed or not expected.is_required)
+
     port, note = _find_port(expected, observed, is_idle=is_idle)
     has_failed = False
     if port:
         why = f"port {port} accepts connections from other nodes"
-    elif never_idles and observed.is_crash_looping and not (expected.is_server and expected.is_required):
+    elif keeps_crashing:
         why = note = "it keeps crashing and being restarted"
         has_failed = True
-    elif not expected.is_server and (expected.was_worker or has_passed or is_idle or never_idles):
+    elif is_worker:
         why = "it listens on no port, so it is treated as a worker"
-    elif (is_long_idle or never_idles) and (has_passed or not expected.is_required):
+    elif gives_up_on_port:
         why = note = f"nothing listens on port {expected.port} after {LONG_IDLE_REAL_S:g} s"
         has_failed = not has_passed
     else:

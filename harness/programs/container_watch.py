@@ -124,9 +124,8 @@ class ContainerWatch:
         ports: dict[int, str] = {}
         for listener in self._sockets.listening():
             ip, port = listener.local
-            if (
-                port not in ports or ip not in container_status.LOOPBACK
-            ):  # prefer an address that others can reach
+            # Prefer an address that others can reach.
+            if port not in ports or ip not in container_status.LOOPBACK:
                 ports[port] = ip
         observed = container_status.Observations(
             ports=ports,

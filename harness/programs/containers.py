@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 from typing import ClassVar, NamedTuple
+from urllib.parse import quote
 from zlib import crc32
 
 import msgspec
@@ -182,7 +183,8 @@ class Container:
     @property
     def ports(self) -> dict[str, int]:
         """Its port numbers by name. The main port has the name "", and 0 means any free port."""
-        ports = placeholders.named_ports([*(self.argv or ()), *self.env.values()]) | dict(self.same_ports)
+        templates = [*(self.argv or ()), *self.env.values(), *self.files.values(), *self.options]
+        ports = placeholders.named_ports(templates) | dict(self.same_ports)
         if self.port is not None:
             ports[""] = self.port
         if "" in ports:
@@ -373,7 +375,7 @@ class Container:
         """Write the node's generated files, and return the options that mount them."""
         sources = dict(plan.files)
         for target, template in self.files.items():
-            source = Path(f"{plan.data_dir}.files", _flat_name(target))
+            source = Path(f"{plan.data_dir}.files", quote(target, safe=""))
             permissions = self._compose.permissions.get(target, FilePermissions())
             _write_file(source, placeholders.fill(template, plan), permissions)
             sources[target] = str(source)

@@ -76,10 +76,10 @@ class _Object(Struct, frozen=True):
             return is_equal
         ours, theirs = _attributes(self.value), _attributes(other.value)
         try:
-            if is_equal:  # Either `__eq__` ignores an attribute on purpose, or it has taken 1 for True.
-                return ours != theirs or comparable(ours) == comparable(theirs)
-            # Either the text leaves something out, or `__eq__` has met a NaN.
-            return comparable(ours) == comparable(theirs) if ours else self.value != self.value
+            if is_equal and ours != theirs:
+                return True  # `__eq__` ignores an attribute on purpose, which the text shows.
+            # `__eq__` may have taken 1 for True or met a NaN, or the text may leave something out.
+            return comparable(ours) == comparable(theirs) if is_equal or ours else _is_nan(self.value)
         except (ValueError, RecursionError):  # An attribute is an array, or leads back to the object.
             return is_equal
 
@@ -152,6 +152,10 @@ def _comparable_scalar(value: object, text_of: Callable[[object], str]) -> Hasha
 
 def _detailed_text(value: object) -> str:
     return str(value) if type(value).__repr__ is object.__repr__ else repr(value)
+
+
+def _is_nan(value: object) -> bool:
+    return value != value  # noqa: PLR0124 - this also holds for Decimal("NaN")
 
 
 def _attributes(value: object) -> dict[str, object]:

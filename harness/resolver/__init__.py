@@ -3,7 +3,7 @@
 | File | Job |
 | -- | -- |
 | `clusters.py` | `resolve`, which starts nothing, and `prepare`, which obtains images. |
-| `nodes.py` | Reads one program into a `NodeSpec`. A new capability of a program begins here. |
+| `nodes.py` | Reads one program into a `NodeSpec`. |
 | `consul.py` | Recognizes the one program whose network has to be set up differently. |
 | `mappings.py` | Expands `nodes={...}` with its whole systems, and chooses the network mode. |
 | `settings.py` | Validates the other arguments. |

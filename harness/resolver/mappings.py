@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.faults.node_links import SAFE_NAME
@@ -20,17 +19,12 @@ Described = Mapping[str, Program | DistributedSystem]
 """What a test passes as `nodes=`. The name "" stands for a system that it passes as `program=`."""
 
 
-class ResolvedNodes(NamedTuple):
-    """The nodes by name, and why this machine has no namespaces if the systems run without them for that."""
-
-    nodes: dict[str, NodeSpec]
-    namespace_problem: str | None
-
-
 def resolve_mapping(
     described: Described, *, has_speed: bool, find_namespace_problem: Callable[[], str | None]
-) -> ResolvedNodes:
+) -> tuple[dict[str, NodeSpec], str | None]:
     """Return the nodes of a mapping, in its order, with those of each system in the system's place.
+
+    The second result says why this machine has no namespaces, if the systems run without them for that.
 
     Raises:
         ProgramError: A name is invalid, a value is not a program, or only some programs use namespaces.
@@ -47,10 +41,13 @@ def resolve_mapping(
     # A system without a `netns` of its own follows the others, or else what the machine allows.
     chosen = {spec.name: spec.netns for spec in singles}
     chosen |= {key: system.netns for key, system in systems.items() if system.netns is not None}
-    problem = find_namespace_problem() if len(chosen) < len(described) and all(chosen.values()) else None
-    if problem is not None:
+    if len(chosen) == len(described) or not all(chosen.values()):
+        netns, problem = any(chosen.values()), None
+    elif (problem := find_namespace_problem()) is None:
+        netns = True
+    else:
         platform.refuse_without_namespaces(problem, list(chosen), has_speed=has_speed)
-    netns = any(chosen.values()) if chosen else problem is None
+        netns = False
 
     by_key = {spec.name: [spec] for spec in singles}
     by_key |= {key: _nodes_of_system(key, in_mode(system, netns=netns)) for key, system in systems.items()}
@@ -65,7 +62,7 @@ def resolve_mapping(
         raise ProgramError(
             f"nodes: either all programs or none must have netns=True; {', '.join(without_netns)} lack it"
         )
-    return ResolvedNodes(nodes, problem)
+    return nodes, problem
 
 
 def in_mode(system: DistributedSystem, *, netns: bool) -> DistributedSystem:

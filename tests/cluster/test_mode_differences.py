@@ -23,7 +23,6 @@ def test_proxy_mode_refuses_what_needs_namespaces(cluster, tmp_path):
 def test_namespace_mode_refuses_what_needs_proxies(cluster):
     for call in (
         lambda: cluster.agent("C1", ["orders"]),
-        lambda: cluster.links.server,
         lambda: cluster.toxiproxy,
     ):
         with pytest.raises(Unsupported, match="netns=True"):

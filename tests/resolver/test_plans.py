@@ -191,6 +191,20 @@ def test_arguments_that_do_not_fit_are_refused_by_name(keywords, error, named):
         resolve(**keywords)
 
 
+def test_a_node_of_a_system_can_wait_for_another_system():
+    class Waiting(Pair):
+        def programs(self, prefix):
+            return {name: replace(each, after=["db"]) for name, each in super().programs(prefix).items()}
+
+    steps = resolve(nodes={"db": Pair(), "next": Waiting()}).start_steps
+    (start,) = (step for step in steps if step.names == ("next-a",))
+    assert start.needs_ready == ("db-a", "db-b", "db-witness")
+
+
+def test_a_container_has_the_ports_that_only_its_files_name():
+    assert "gossip" in Container("db", port=1, files={"/etc/db.conf": "bind {listen[gossip]}"}).ports
+
+
 def test_a_change_of_membership_yields_a_new_plan():
     plan = resolve(nodes=2)
     changed = plan.with_node("s3").without_node("s1")

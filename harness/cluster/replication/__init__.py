@@ -15,7 +15,7 @@ A duration without a unit in its name, such as `CLIENT_PAUSE = 1 / 6`, is a frac
 
 No code here knows which value is right. The model "eventual" derives that from the history alone.
 
-To add a scenario, write a round in `scenarios.py`, and list it in `_SHORT_BY_NAME` with the capabilities that
+To add a scenario, write a round in `scenarios.py`, and list it in `_QUICK_BY_NAME` with the capabilities that
 its faults need. The check calls it twice, each time with another node as `a`, and waits for agreement
 afterward:
 

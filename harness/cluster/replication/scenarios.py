@@ -310,7 +310,7 @@ _CUTS = (Capability.DIAL_MAP,)
 RESTARTS = (Capability.KILL, Capability.RESTART)
 _CRASH_STORIES = (*BULK_STORIES, MANY_CHANGES, LEADER_DELETE)
 
-_SHORT_BY_NAME = {
+_QUICK_BY_NAME = {
     "no_fault": Scenario(_no_fault, ()),
     "node_down": Scenario(_node_down, RESTARTS, kills=True),
     "node_paused": Scenario(_node_paused, (Capability.PAUSE,)),
@@ -341,7 +341,7 @@ _SHORT_BY_NAME = {
     ),
 }
 
-_LONG_BY_NAME = {
+_SLOW_BY_NAME = {
     "long_partition": Scenario(long_partition.ROUNDS, _CUTS + RESTARTS, LONG_CUT_STORIES, deposes=True),
     "far_behind": Scenario(far_behind.ROUNDS, _CUTS + RESTARTS, BULK_STORIES + LOAD_STORIES),
     "crash_points": Scenario((crash_points,), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True),
@@ -350,9 +350,9 @@ _LONG_BY_NAME = {
     ),
 }
 
-BY_NAME = _SHORT_BY_NAME | _LONG_BY_NAME
+BY_NAME = _QUICK_BY_NAME | _SLOW_BY_NAME
 
-SCENARIOS = tuple(name for name, scenario in _SHORT_BY_NAME.items() if not scenario.skews)
+SCENARIOS = tuple(name for name, scenario in _QUICK_BY_NAME.items() if not scenario.skews)
 """The names of the scenarios of `cluster.check_replication`. They are experimental.
 
 "clock_skew" is not among them, because a store that orders changes by the wall clock fails it by design.
@@ -364,7 +364,7 @@ Example:
         cluster.check_replication(scenario, http_route("/keys/{key}"))
 """
 
-LONG_SCENARIOS = tuple(_LONG_BY_NAME)
+LONG_SCENARIOS = tuple(_SLOW_BY_NAME)
 """The names of the scenarios that take minutes: a long partition, a large backlog, crashes and power losses.
 
 They are experimental. "crash_points" and "power_loss" need a cluster with `disk=True`.

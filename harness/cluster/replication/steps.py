@@ -161,7 +161,9 @@ def _play_short_rounds(stage: Stage, scenario: Scenario, rounds: Sequence[Round]
         if stage.timing.retry.attempt:
             stage.await_writers()
         # `a` is the node whose turn it is, or else the leader. `c` is a replica of the leader.
-        a, b, *_, c = sorted(_leader_first(stage), key=lambda node: node is not turn)
+        nodes = _leader_first(stage)
+        a = turn or nodes[0]
+        b, *_, c = (node for node in nodes if node is not a)
         if a.name not in stage.leadership.irreplaceable:
             stage.creator, stage.deposed = a.name, a if scenario.deposes else None
             run(stage, a, b, c)

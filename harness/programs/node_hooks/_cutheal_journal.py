@@ -4,7 +4,7 @@ A file or a connection may be open for a millisecond, and asyncio logs no error 
 Each line of the journal is a tuple of strings, as a Python literal: a kind, a subject and a detail.
 
 This runs in the user's interpreter, from Python 3.8 on. It imports no module that the application could
-shadow, or that gevent has to patch first. Whatever can fail in a hook is written in C: see `_contained`.
+shadow, or that gevent has to patch first. No error of a hook reaches it: see `_contained`.
 """
 
 from __future__ import annotations

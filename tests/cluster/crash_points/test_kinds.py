@@ -24,7 +24,7 @@ def writes(*paths, since=1):
 
 
 def recorded(steps, *, power_loss=False, gaps=(), labels=(), faults=(), sightings=()):
-    nodes = [SimpleNamespace(name=name, group="", conditions=[]) for name in steps]
+    nodes = [SimpleNamespace(name=name, spec=SimpleNamespace(family=""), conditions=[]) for name in steps]
     phases = Phases(0.0, labels, faults, nodes, sightings)
     return RecordedSteps(steps, (0.0, END), gaps, phases, power_loss=power_loss)
 
@@ -147,7 +147,7 @@ def test_each_label_gives_one_phase_whatever_faults_begin_or_end_during_it():
     fault = ActiveFault("isolate s1", facts=FaultFacts(FaultKind.ISOLATION, nodes=("s1",)))
     fault.requested_at, fault.active_since, fault.ended = 2.0, 2.1, 3.0
     conditions = [(5.0, ProcessState.KILLED), (6.0, ProcessState.RUNNING), (9.0, ProcessState.PAUSED)]
-    node = SimpleNamespace(name="s1", group="", conditions=conditions)
+    node = SimpleNamespace(name="s1", spec=SimpleNamespace(family=""), conditions=conditions)
     labels = [Phase(1.0, "while busy"), Phase(4.0, "while idle"), Phase(7.0, "while busy"), Phase(8.0)]
     phases = Phases(0.0, labels, [fault], [node], ())
     assert [phases.at(second + 0.5).since for second in range(10)] == [0, 1, 1, 1, 4, 4, 4, 7, 8, 9]

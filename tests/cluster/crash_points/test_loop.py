@@ -23,6 +23,7 @@ from cutheal import (
 from cutheal.harness.cluster.crash_points import node_restarts, run
 from cutheal.harness.machine.disks.recording.control import RecordingLimits
 from cutheal.harness.programs.containers import Container
+from cutheal.harness.resolver.nodes import resolve_node
 from cutheal.outcomes.verdicts import Case
 from tests.cluster.crash_points.shop import (
     FILE,
@@ -414,7 +415,7 @@ def test_a_shared_volume_is_refused(cluster_factory, monkeypatch):
     cluster = start_shop(cluster_factory, "renamed")
     sharing = ExternalProgram(Container("shop", volumes=["data:/data"], shares_volumes=True))
     with monkeypatch.context() as patch:  # No engine is needed to find that out.
-        patch.setattr(cluster["s1"].state, "program", sharing)
+        patch.setattr(cluster["s1"].state, "specs", [resolve_node("s1", sharing)])
         with pytest.raises(Unsupported, match="volume"):
             node_restarts.require_own_disks(cluster.parts, "the call")
 

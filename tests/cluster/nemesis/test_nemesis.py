@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from cutheal import Cluster, ExternalProgram, FaultNotApplied, Schedule, Wsgi
+from cutheal import Cluster, ExternalProgram, FaultNotApplied, Nodecore, Schedule, Wsgi
 from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.faults.schedule import (
     AllPower,
@@ -18,8 +18,7 @@ from cutheal.harness.faults.schedule import (
     Power,
     Rot,
 )
-from cutheal.harness.programs.protocol import Capability, Unsupported
-from cutheal.harness.resolver.clusters import resolve
+from cutheal.harness.programs.protocol import ALL_CAPABILITIES, Capability, Unsupported
 from tests.fixtures.conftest import InnerRun
 from tests.search.corruption_app import make_verifying_app
 
@@ -150,18 +149,10 @@ def test_a_node_whose_program_cannot_be_killed_is_exempt(cluster: Cluster) -> No
         assert nemesis.plan.faults == ("partition",)
 
 
-def never_started(_node: object) -> None:
-    raise AssertionError
-
-
-def test_an_unsupported_fault_kind_is_rejected_or_left_out_of_the_defaults(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.cluster(program=Nodecore(capabilities=ALL_CAPABILITIES - {Capability.KILL}))
+def test_an_unsupported_fault_kind_is_rejected_or_left_out_of_the_defaults(cluster: Cluster) -> None:
     with pytest.raises(Unsupported, match="disk=True"):
         cluster.nemesis(faults=["power"])
-    immortal = ExternalProgram(Wsgi(never_started), lacks=[Capability.KILL])
-    deployment = cluster.parts.deployment
-    monkeypatch.setattr(deployment, "plan", resolve(program=immortal))
     with pytest.raises(Unsupported):
         cluster.nemesis(faults=["kill"])
     for seed in range(3):

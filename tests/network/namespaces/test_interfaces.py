@@ -96,4 +96,4 @@ def test_only_a_consul_node_has_a_single_ipv4_address_on_eth0(cluster_factory, t
     ],
 )
 def test_consul_is_recognized_only_if_it_has_to_find_its_own_address(runs, expected):
-    assert is_consul_without_address(ExternalProgram(runs), "s1") is expected
+    assert is_consul_without_address(runs, "s1") is expected

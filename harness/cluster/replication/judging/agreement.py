@@ -195,22 +195,25 @@ def _read(check: Check, legal: LegalValues, reads: Reads, *, is_final: bool) -> 
             if len(shown) < len(nodes) or not _is_right(shown, expected):
                 unsettled[key] = shown
                 continue
-            value = _settled_value(check, key, value, is_final=is_final)
+            value = _account_for_value(check, key, value, is_final=is_final)
             check.agreed.note(key, value, check.client.history.change_counts[key], check.contents)
     return unsettled
 
 
-def _settled_value(check: Check, key: str, value: Value, *, is_final: bool) -> Value:
+def _account_for_value(check: Check, key: str, value: Value, *, is_final: bool) -> Value:
     """Return the legal value that the nodes agree on. It is a violation if nothing accounts for a new one."""
     agreed, count = check.agreed, check.client.history.change_counts[key]
-    if agreed.change_counts.get(key) != count or (earlier := agreed.values[key]) == value:
+    if agreed.change_counts.get(key) != count:
+        return value  # A change since the last agreement explains it.
+    if (earlier := agreed.values[key]) == value:
         return value
     changes = check.client.changes_of(key)
     # A change with an unknown outcome may take effect at any time, or show while a log is being replayed.
     if any(change.outcome is Outcome.INFO and value_written(change) == value for change in changes):
         agreed.displaced.add((key, count, earlier))
         return value
-    if (key, count, value) in agreed.displaced or _CHANGED in check.verdict.observed:
+    is_restored = (key, count, value) in agreed.displaced  # Such a change had replaced this value.
+    if is_restored or _CHANGED in check.verdict.observed:  # One report is enough, and each costs a wait.
         return value
 
     def is_back() -> bool:

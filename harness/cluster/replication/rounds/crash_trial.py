@@ -89,9 +89,8 @@ def _try_point(check: Check, run: CrashPointRun, point: CrashPoint, trial_keys: 
             evidence = _value_from_the_future(check.client.history, trial.client.history, point)
             if not (evidence or point.mapped_file):
                 explain_broken_node(trial, error)
-                for (
-                    node
-                ) in check.store.parts.nodes:  # The files that have stopped one node often stop others too.
+                # The files that have stopped one node often stop others too.
+                for node in check.store.parts.nodes:
                     node.lifecycle.crashes.excuse_current_process()
                 raise
             check.verdict.failure = None  # It becomes a gap, and a later point may still show a violation.
