@@ -9,7 +9,7 @@ import requests
 
 from cutheal.harness.plan.cluster_plan import ClusterPlan
 from cutheal.harness.programs.node_plan import NodePlan
-from cutheal.harness.programs.protocol import close_api
+from cutheal.harness.programs.protocol import Program, close_api
 from cutheal.harness.programs.wrapped_errors import is_error_of
 
 ALWAYS_COUNTED = (requests.RequestException, OSError, AssertionError)
@@ -33,13 +33,15 @@ class LoadClient:
         request_errors: The exceptions that count as failed requests. Any other one ends the load.
     """
 
-    def __init__(self, number: int, plans: Sequence[NodePlan], cluster: ClusterPlan, seed: int) -> None:
+    def __init__(
+        self, number: int, plans: Sequence[NodePlan], program: Program | ClusterPlan, seed: int
+    ) -> None:
         self.number = number
         self.node = plans[number % len(plans)].name
         self.random = Random(f"{seed} client {number}")
-        self.request_errors: tuple[type[Exception], ...] = (*cluster.no_answer, *ALWAYS_COUNTED)
+        self.request_errors: tuple[type[Exception], ...] = (*program.no_answer, *ALWAYS_COUNTED)
         self._plans: Mapping[str, NodePlan] = {plan.name: plan for plan in plans}
-        self._cluster = cluster
+        self._program = program
         self._apis: dict[str, Any] = {}
 
     @property
@@ -55,12 +57,12 @@ class LoadClient:
     def api_of(self, node: str) -> Any:
         """Return this client's connection to the node with the given name."""
         if node not in self._apis:
-            self._apis[node] = self._cluster.connect(self._plans[node])
+            self._apis[node] = self._program.connect(self._plans[node])
         return self._apis[node]
 
     def _is_failed_request(self, error: Exception) -> bool:
         # The program is asked again, because a framework may import its driver only in the first call.
-        return is_error_of(error, (*self.request_errors, *self._cluster.no_answer))
+        return is_error_of(error, (*self.request_errors, *self._program.no_answer))
 
     def prepare(self) -> None:
         """Connect in advance, because an asynchronous operation cannot wait for an asynchronous `connect`."""

@@ -90,9 +90,7 @@ class RunningLoad:
         self._writer = SampleWriter(directory.samples_path(workers.own_name), self.begin, cluster.pace.speed)
         node_plans = [node.plan for node in nodes]
         own_numbers = clients_by_worker[workers.own_name]
-        clients = [
-            LoadClient(number, node_plans, cluster.parts.deployment.plan, plan.seed) for number in own_numbers
-        ]
+        clients = [LoadClient(number, node_plans, cluster.program, plan.seed) for number in own_numbers]
         self._pool = ClientPool(plan, clients, operation, self._writer)
         directory.start(self.begin, clients_by_worker)
         self._pool.start()

@@ -8,6 +8,7 @@ import pytest
 
 from cutheal.execution.clock import REAL_PACE
 from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.features import Features
 from cutheal.harness.faults.active import ActiveFault, block_exit_time
 from cutheal.harness.faults.description_parser import INHERITED_SUFFIX, fault_facts, fault_name
 from cutheal.harness.report.fault_timeline import active_at, describe_faults, faults_at_loss
@@ -110,9 +111,7 @@ def test_faults_count_as_active_when_the_exception_was_raised() -> None:
                 faults=[outer, inner],
                 parts=Namespace(
                     leaders=Namespace(group_labels=dict),
-                    failovers=(),
-                    drills_since=lambda _since: (),
-                    crash_point_since=lambda _since: None,
+                    features=Features(),
                 ),
                 stall_warning=lambda _since: "",
                 pace=REAL_PACE,

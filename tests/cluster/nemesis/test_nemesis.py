@@ -149,15 +149,15 @@ def test_a_node_whose_program_cannot_be_killed_is_exempt(cluster: Cluster) -> No
         assert nemesis.plan.faults == ("partition",)
 
 
-@pytest.mark.cluster(program=Nodecore(capabilities=ALL_CAPABILITIES - {Capability.KILL}))
+@pytest.mark.cluster(program=Nodecore(capabilities=ALL_CAPABILITIES - {Capability.PAUSE}))
 def test_an_unsupported_fault_kind_is_rejected_or_left_out_of_the_defaults(cluster: Cluster) -> None:
     with pytest.raises(Unsupported, match="disk=True"):
         cluster.nemesis(faults=["power"])
     with pytest.raises(Unsupported):
-        cluster.nemesis(faults=["kill"])
+        cluster.nemesis(faults=["pause"])
     for seed in range(3):
         with cluster.nemesis(seed=seed, for_s=2, dwell_s=0.1) as nemesis:
-            assert not any(isinstance(fault, Kill) for fault in nemesis.schedule.faults)
+            assert not any(isinstance(fault, Pause) for fault in nemesis.schedule.faults)
 
 
 def test_a_nemesis_cannot_be_entered_twice(cluster: Cluster) -> None:
