@@ -70,6 +70,7 @@ nav:
       - Test your replicated store:
           - first-test.md
           - guides/replication.md
+          - Check a maintenance: guides/maintenance.md
           - guides/clusters.md
           - guides/programs.md
           - guides/reports.md

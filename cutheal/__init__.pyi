@@ -36,6 +36,7 @@ from .harness.cluster.nodes.node import Node as Node
 from .harness.cluster.replication.results import ReplicationResult as ReplicationResult
 from .harness.cluster.replication.scenarios import LONG_SCENARIOS as LONG_SCENARIOS
 from .harness.cluster.replication.scenarios import SCENARIOS as SCENARIOS
+from .harness.cluster.replication.staging.scenario_run import ScenarioRun as ScenarioRun
 from .harness.cluster.systems.running_system import RunningSystem as RunningSystem
 from .harness.cluster.triggers.triggers import Trigger as Trigger
 from .harness.cluster.waiting.waits import ConditionNotMet as ConditionNotMet

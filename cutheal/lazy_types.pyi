@@ -12,6 +12,7 @@ from .harness.cluster.nemesis.factory import NemesisFactory as NemesisFactory
 from .harness.cluster.nodes.disk import NodeDisk as NodeDisk
 from .harness.cluster.nodes.node import Node as Node
 from .harness.cluster.replication.results import ReplicationResult as ReplicationResult
+from .harness.cluster.replication.staging.scenario_run import ScenarioRun as ScenarioRun
 from .harness.cluster.systems.running_system import RunningSystem as RunningSystem
 from .harness.cluster.triggers.triggers import Trigger as Trigger
 from .harness.cluster.triggers.triggers import Triggers as Triggers

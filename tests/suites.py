@@ -86,6 +86,7 @@ SUITES = {
     "replication": Suite(
         [
             "tests/replication/test_correct_stores.py",
+            "tests/replication/test_members.py",
             "tests/replication/test_nodecore.py",
             "tests/replication/test_planted_bugs.py",
             "examples/test_alertmanager.py",

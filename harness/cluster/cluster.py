@@ -70,9 +70,6 @@ class Cluster(NodecoreClusterMembers):
         self._deployment, self._faults, self._waits = deployment, self.parts.faults, self.parts.waits
         self._release = release
         self._seed, self._created_at = deployment.seed, monotonic()
-        template = deployment.plan.template
-        self.program = template.program if template else deployment.plan
-        """The system under test. With several programs, its `name` and `connect` are those of all of them."""
         self.links = deployment.links
         """The network between the endpoints. `print(cluster.links.matrix())` shows its connectivity."""
         self.faults = self._faults.injected
@@ -94,6 +91,16 @@ class Cluster(NodecoreClusterMembers):
         if part := self._deployment.systems.get(name):
             return self._running_system(part)
         return self._deployment[name]
+
+    @property
+    def program(self) -> Any:
+        """The system under test. With several programs, its `name` and `connect` are those of all of them.
+
+        Example:
+            client = cluster.program.connect(s1.plan)
+        """
+        plan = self._deployment.plan
+        return plan.template.program if plan.template else plan
 
     @cached_property
     def nemesis(self) -> "lazy_types.NemesisFactory":
@@ -796,46 +803,45 @@ class Cluster(NodecoreClusterMembers):
 
     # ---- endpoints ----
 
-    def add_node(self) -> Node:
-        """Add a node to the running cluster. Return it when it responds and its links are verified.
+    def add_node(self, *, like: Node | str | None = None) -> Node:
+        """Add a node to the running cluster. Return it when it has joined, and its links are verified.
 
-        The node is named with the next unused number, and every running node knows it before it starts.
-        Active cuts stay as they are, and do not apply to it. Clients that are already running do not learn of
-        it, because their lists of servers are fixed.
-
-        For your own program, create the cluster with `grow_to=`. The call then returns when the node is
-        ready. It has to join the others by itself, or the test has to tell them about it.
+        The node is named with the next unused number. A ready-made system follows its manual's procedure.
+        Your own program needs `join=` or, if a new node joins by itself, a cluster with `grow_to=`. A check
+        that is in progress gives the node a client, and compares it with the others.
 
         Example:
             s4 = cluster.add_node()
             cluster.wait_converged(within_s=60)
 
+        Args:
+            like: The node whose program it runs, and whose side it takes in each active cut. The default is
+                a node of the largest group that can grow, on the largest side.
+
         Raises:
-            Unsupported: The cluster has different programs, or has your own program and no `grow_to=`.
+            Unsupported: The program or the system cannot change its members, or `like` is needed.
             BadSpec: This machine cannot run that many nodes at this time scale.
             NoFreeSlots: Other clusters hold the slots. Use `grow_to=` to reserve them at the start.
-            ConditionNotMet: A running node did not read the new member list. The cluster is left unchanged.
+            ConditionNotMet: The node did not join in time. It stays in the cluster only if it was started
+                for a `join=`, because the server may still complete that change.
         """
-        node = self._deployment.add_node()
-        for recording in self.recordings:
-            recording.follow(node)
-        return node
+        return self.parts.members.add(None if like is None else self._deployment.node(like))
 
     def remove_node(self, node: Node | str) -> None:
         """Remove a running, paused or dead node from the cluster, along with its links.
 
-        The node is first removed from the member lists of the others, and gets SIGTERM once all running nodes
-        have read theirs. As in production, whatever it has not sent by then is lost.
+        A check that is in progress first compares the node with the others. It is then removed from their
+        lists of members, and gets SIGTERM. As in production, whatever it has not sent by then is lost.
 
         Example:
             cluster.remove_node("s3")
 
         Raises:
-            Unsupported: The cluster has different programs, or has your own program and no `grow_to=`.
+            Unsupported: The program or the system cannot change its members.
             ValueError: The node is not in this cluster, or is its last one.
-            ConditionNotMet: A running node did not read the new member list.
+            ConditionNotMet: The others did not let it go in time. It stays in the cluster.
         """
-        self._deployment.remove_node(self._deployment.node(node))
+        self.parts.members.remove(self._deployment.node(node))
 
     def host(self, name: str) -> Host:
         """Return the network namespace of a node, or create one for a client that faults should apply to.
@@ -910,7 +916,7 @@ class Cluster(NodecoreClusterMembers):
 
     def check_replication(  # noqa: PLR0913 - all but one are optional
         self,
-        scenario: str,
+        scenario: "str | Callable[[lazy_types.ScenarioRun], object]",
         store: "lazy_types.Store | None" = None,
         *,
         conflicts: str | None = None,
@@ -936,7 +942,8 @@ class Cluster(NodecoreClusterMembers):
             cluster.check_replication("partition", http_route("/keys/{key}"), conflicts="latest")
 
         Args:
-            scenario: One of `SCENARIOS` or `LONG_SCENARIOS`, or "clock_skew".
+            scenario: One of `SCENARIOS` or `LONG_SCENARIOS`, or "clock_skew". Or a function of a
+                `ScenarioRun`, which injects the faults and changes the members itself.
             store: `http_route(path)`, `REDIS` or `SQL`. nodecore and ready-made stores need none.
             conflicts: Of two writes that did not see each other, "any" may win, or the "latest" has to. With
                 "avoid", no key is changed on two nodes at once. The default is a system's own, or "any".

@@ -39,7 +39,7 @@ from cutheal.harness.plan.group import Part
 from cutheal.harness.plan.node_spec import NodeSpec
 from cutheal.harness.programs.distributed import HostPort
 from cutheal.harness.programs.node_plan import Address, NodePlan, Ports
-from cutheal.harness.programs.protocol import Capability, View
+from cutheal.harness.programs.protocol import Capability
 from cutheal.harness.resolver.settings import check_fits
 
 if TYPE_CHECKING:
@@ -51,9 +51,6 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 
 START_WITHIN_S = 200.0
 """The scaled seconds that a new node has to respond. A cluster gets as long."""
-
-MEMBERS_READ_WITHIN_S = 60.0
-"""The scaled seconds that running nodes have to reread their members file."""
 
 
 class Deployment(Roster):
@@ -93,7 +90,10 @@ class Deployment(Roster):
         self._on_progress = on_progress
         self._secret = cluster_secret(seed)
         self._initial_nodes: list[Node] = []
-        self._nodes_created = 0
+        self.room = plan.nodes_max
+        """The number of nodes for which slots were reserved at the start."""
+        self._doors: dict[str, Mapping[str, Address]] = {}
+        """The advertised addresses of every node that the cluster has had."""
         self._disks: list[NodeDisk] = []
         self._unreusable_because: str | None = None
         self._cleanup = ExitStack()
@@ -113,7 +113,7 @@ class Deployment(Roster):
         self._initial_nodes = self._create_nodes(self.plan.specs)
         for key, part in self.systems.items():
             self._create_primary(key, part)
-        self._write_members_files(self._initial_nodes)
+        self.write_members_files(self._initial_nodes)
         first = {step.names[0] for step in self.plan.start_steps if not step.needs_ready}
         self._start_initial([node for node in self._initial_nodes if node.name in first])
         if not all(spec.logs_timestamps for spec in self.plan.specs):
@@ -155,55 +155,43 @@ class Deployment(Roster):
         if self.proxies:
             self.proxies.refresh_processes()
 
-    def admit_temporary_node(self) -> None:
-        """Let the next `add_node` go ahead even if no slots are free, because its node soon leaves again."""
-        self._slots.fit(len(self.nodes) + 1, may_overload=True)
-
-    def add_node(self) -> Node:
-        """Start a new node once all running nodes know it, so that they queue their later changes for it."""
-        self.plan.require_growth("cluster.add_node()")
-        existing = list(self.nodes)
-        count = len(existing) + 1
+    def make_room(self, count: int, *, may_overload: bool) -> None:
+        """Take the slots for a number of nodes. Raises BadSpec and NoFreeSlots."""
         check_fits(count, self.timeouts.time_scale, usable_cores(), self.plan.calls_per_pair_s)
-        self._slots.fit(count)
-        name = f"s{self._nodes_created + 1}"
-        (node,) = self._create_nodes([self.plan.spec_of(name)])
-        self._change_plan(self.plan.with_node(name))
+        self._slots.fit(count, may_overload=may_overload)
+
+    def create_member(self, spec: NodeSpec) -> Node:
+        """Create a further node and its links, without starting it."""
+        (node,) = self._create_nodes([spec])
         node.plan = replace(node.plan, is_added=True)
-        try:
-            self._write_members_files([*existing, node])
-            self._wait_members_read(existing, node, is_member=True)
-            with interrupt_deferred():
-                node.lifecycle.adopt_process(self._launcher.spawn(node.lifecycle.launch()))
-                nodes = [*self.nodes, node]
-                self.nodes = sorted(nodes, key=lambda node: node.address) if self._reads_members else nodes
-            node.lifecycle.announce_process()
-            if self._reads_members:
-                Waits(self).wait(f"{node.name} to respond", node.view_or_reason, _is_view, START_WITHIN_S)
-            else:
-                node.lifecycle.wait_ready()
-            self.links.verify()
-        except BaseException:
-            self._retire(node)
-            self._write_members_files(existing)
-            self._slots.fit(len(existing))
-            raise
+        self._change_plan(self.plan.with_node(spec))
         return node
 
-    def remove_node(self, node: Node) -> None:
-        """Stop a node once no other node lists it, so that no client's write is forwarded to it."""
-        self.plan.require_growth(f"cluster.remove_node({node.name})")
-        remaining = [other for other in self.nodes if other is not node]
-        if not remaining:
-            raise ValueError(f"{node.name} is the last node and cannot be removed; use cluster.close()")
-        try:
-            self._write_members_files(remaining)
-            self._wait_members_read(remaining, node, is_member=False)
-        except BaseException:
-            self._write_members_files(self.nodes)
-            raise
-        self._retire(node)
-        self._slots.fit(len(remaining))
+    def start_member(self, node: Node) -> None:
+        """Start the node of `create_member`. If all nodes follow a ring, they are kept in its order."""
+        with interrupt_deferred():
+            node.lifecycle.adopt_process(self._launcher.spawn(node.lifecycle.launch()))
+            node.conditions[:] = node.conditions[-1:]  # It did not run while the others were being told.
+            nodes, is_ring = [*self.nodes, node], Capability.GROWTH in self.plan.capabilities
+            self.nodes = sorted(nodes, key=lambda node: node.address) if is_ring else nodes
+        node.state.part = self.plan.spec_of(node.name).part
+        node.lifecycle.announce_process()
+
+    def dismiss(self, node: Node) -> None:
+        """Take a node out of the plan and the list of nodes, but leave its process and its links."""
+        if node in self.nodes:
+            self.nodes = [other for other in self.nodes if other is not node]
+            self.removed.append(node)
+        if node.name in self.plan.nodes:
+            self._change_plan(self.plan.without_node(node.name))
+
+    def retire(self, node: Node) -> None:
+        """Dismiss a node, stop its process if it has one, and remove its links. Its ports stay reserved."""
+        if node.state.last_process:
+            node.lifecycle.retire()
+        self.dismiss(node)
+        self.links.remove(node.name)
+        self._slots.fit(len(self.nodes))
 
     def check_name_is_free(self, name: str) -> None:
         """Raise ValueError if an endpoint has this name."""
@@ -297,11 +285,6 @@ class Deployment(Roster):
             for node in self.nodes:
                 node.lifecycle.crashes.settle(includes_start=False)
 
-    @property
-    def _reads_members(self) -> bool:
-        """Whether running nodes follow their members file. Others get new members only when they start."""
-        return Capability.GROWTH in self.plan.capabilities
-
     @staticmethod
     def _is_upgraded(node: Node) -> bool:
         """Return whether a node has ever run another program, which may have converted its data."""
@@ -329,11 +312,12 @@ class Deployment(Roster):
 
     def _change_plan(self, plan: ClusterPlan) -> None:
         self.plan = plan
+        for node in self.nodes:
+            node.state.part = plan.spec_of(node.name).part
         self.mark_unreusable("nodes were added or removed")
 
     def _create_nodes(self, specs: Sequence[NodeSpec]) -> list[Node]:
         """Assign addresses to new nodes, ascending in the order of their names, and create their links."""
-        self._nodes_created += len(specs)
         ports = self.links.open(specs)
         return [self._create_node(spec, ports[spec.name]) for spec in specs]
 
@@ -391,16 +375,7 @@ class Deployment(Roster):
             node.disk.sync_warning = sync_warning(plan.disk_server, is_podman=find_engine().is_podman)
         self._disks.append(node.disk)
 
-    def _retire(self, node: Node) -> None:
-        """Stop the node's process, if it has one, and remove its links. Its ports stay reserved."""
-        if node in self.nodes:
-            node.lifecycle.retire()
-            self.nodes.remove(node)
-            self.removed.append(node)
-        self.links.remove(node.name)
-        self._change_plan(self.plan.without_node(node.name))
-
-    def _write_members_files(self, members: Sequence[Node]) -> None:
+    def write_members_files(self, members: Sequence[Node]) -> None:
         """Rewrite the members file of each of these nodes. One that is down or paused reads it later."""
         ring = sorted(members, key=lambda node: node.address)
         addresses = {node.name: node.address for node in ring}
@@ -411,8 +386,11 @@ class Deployment(Roster):
             key: [primaries[key]] for key in primaries if self.systems[key].system.has_one_address
         }
         for node in ring:
+            self._doors |= node.plan.doors
             node.plan = replace(
                 self.links.plan_with(node.plan, addresses),
+                former_links=self._links_of_former(node, addresses),
+                former_doors={name: doors for name, doors in self._doors.items() if name not in addresses},
                 urls={key: part.url(for_clients[key]) for key, part in self.systems.items()},
                 addresses={key: tuple(map(Address, listed)) for key, listed in for_clients.items()},
                 primary_urls={key: str(self.systems[key].primary_url(primaries[key])) for key in primaries},
@@ -420,22 +398,11 @@ class Deployment(Roster):
             )
             node.plan.write_members_file()
 
-    def _wait_members_read(self, nodes: Sequence[Node], changed: Node, *, is_member: bool) -> None:
-        """Wait until the running nodes have seen the change. One that reports no members is assumed to."""
-        running = [node for node in nodes if node.is_running and self._reads_members]
-
-        def has_read(node: Node) -> bool:
-            view = node.view_or_reason()
-            if not isinstance(view, View):
-                return False
-            return view.knows is None or (changed.address in view.knows) == is_member
-
-        def lagging() -> list[str]:
-            return [node.name for node in running if node.is_running and not has_read(node)]
-
-        readers = ", ".join(node.name for node in running) or "no node"
-        change = f"know {changed.name}" if is_member else f"remove {changed.name} from their members"
-        Waits(self).wait(f"{readers} to {change}", lagging, lambda names: not names, MEMBERS_READ_WITHIN_S)
+    def _links_of_former(self, node: Node, members: Collection[str]) -> dict[str, Address]:
+        """Return a link for each node that has left. A node that came later gets that node's own address."""
+        own = {name: link for name, link in node.plan.links.items() if name not in members}
+        unknown = {other.name: Address(other.address) for other in self.removed}
+        return unknown | dict(node.plan.former_links) | own
 
     def _record_fault(self, fault: ActiveFault) -> None:
         self.on_fault(fault)  # This is looked up on each call, because it changes when the cluster is reused.
@@ -446,7 +413,9 @@ class Deployment(Roster):
 
     def _root_pids(self) -> dict[str, list[int]]:
         """Return the root of the process tree of each live node and client."""
-        alive = [endpoint for endpoint in self.nodes_and_clients if endpoint.process.is_alive]
+        alive = [
+            endpoint for endpoint in (*self.nodes_and_clients, *self.removed) if endpoint.process.is_alive
+        ]
         roots = {endpoint.name: [endpoint.process.root_pid] for endpoint in alive}
         for node in self._initial_nodes:
             if process := node.lifecycle.before_process:
@@ -462,7 +431,3 @@ def _can_mount_in_containers() -> bool:
     from cutheal.harness.machine.disks.mount import can_attach_for
 
     return can_attach_for(find_engine())
-
-
-def _is_view(view: View | str) -> bool:
-    return isinstance(view, View)

@@ -11,6 +11,7 @@ from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.fault_review import FaultReview
 from cutheal.harness.cluster.faults import ClusterFaults
 from cutheal.harness.cluster.features import Features, ResultRow
+from cutheal.harness.cluster.member_changes import MemberChanges
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.stalls import short_stall_hint
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
@@ -46,6 +47,7 @@ class ClusterParts:
         self.waits = Waits(deployment, self.observations)
         self.leaders = deployment.leaders = self.waits.leaders
         self.leaders.faults = self.faults.injected
+        self.members = MemberChanges(deployment, self.faults, self.waits)
         self.features = Features(FaultReview(deployment, self.faults), self.waits)
         self.result_rows: list[ResultRow] = []
         """The rows that the run's summary does not have yet."""
@@ -76,7 +78,7 @@ class ClusterParts:
 
     def take_observations(self) -> list[Observation]:
         """Return the observations that no test has been given yet, and forget them."""
-        for node in (*self.deployment.nodes, *self.deployment.removed):
+        for node in self.all_nodes:
             if restarts := node.lifecycle.restarts.take_summary():
                 self.observations.add(Case.DETAIL, restarts)
         self.observations.extend(take_refusals(self.deployment.directory.parent))
@@ -99,6 +101,11 @@ class ClusterParts:
     def nodes(self) -> list[Node]:
         """The current nodes."""
         return list(self.deployment.nodes)
+
+    @property
+    def all_nodes(self) -> list[Node]:
+        """The current nodes, and those that have been removed."""
+        return [*self.deployment.nodes, *self.deployment.removed]
 
     @property
     def names(self) -> list[str]:

@@ -4,7 +4,7 @@ Waits and snapshots need only this much. `Deployment` extends it with starting a
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from cutheal.execution.clock import Pace
 from cutheal.harness.cluster.leaders.role_logs import RoleLogs
@@ -19,6 +19,7 @@ from cutheal.harness.network.interface import Network
 from cutheal.harness.network.modes import proxies_of
 from cutheal.harness.plan.cluster_plan import ClusterPlan
 from cutheal.harness.plan.group import Part
+from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 
 if TYPE_CHECKING:
@@ -141,13 +142,21 @@ class Roster:
             expanded += part.members if part else [endpoint]
         return expanded
 
+    def connect(self, node: NodePlan) -> Any:
+        """Return a new client for a node, even for one that is added after this method was looked up."""
+        return self.plan.connect(node)
+
+    def present(self, part: Part) -> Part:
+        """Return a whole system with the members that it has by now."""
+        return self.systems.get(part.key, part)
+
     def nodes_named(self, names: Collection[str]) -> list[Node]:
         """Return those of some nodes that are members and have been started, in the cluster's order."""
         return [node for node in self.nodes if node.name in names]
 
     def nodes_of(self, part: Part) -> list[Node]:
         """Return the nodes of a whole system that have been started."""
-        return self.nodes_named(part.members)
+        return self.nodes_named(self.present(part).members)
 
     def nodes_for_clients(self, targets: Iterable[Node | str]) -> list[Node]:
         """Return some nodes, with those that serve a system's clients in place of its key."""

@@ -221,6 +221,12 @@ class ActiveCut(ActiveFault):
         self.hits = 0
         """How many requests were faulted, if the fault selects requests. It is set by the heal."""
 
+    def _share_side(self, new: str, model: str) -> None:
+        """Give a new endpoint the edges that another has. The network then has to apply them."""
+        outgoing = [(new, target) for source, target in self.edges if source == model]
+        incoming = [(source, new) for source, target in self.edges if target == model]
+        self.edges += (*outgoing, *incoming)
+
 
 FaultCallback = Callable[[ActiveFault], object]
 """Adds a fault to all records of a cluster."""

@@ -37,6 +37,8 @@ class FaultKind(StrEnum):
     """Clock skew: `nodes`, and the skew in `detail`."""
     UPGRADE = "upgrade"
     """A node was restarted with another program: `nodes`, and the program's name in `detail`."""
+    JOIN = "join"
+    """A node was added to the cluster: `nodes`. A removal is the state "removed" of its process."""
     OTHER = "other"
     """Anything else. Reports show its description and draw no conclusion from it."""
 

@@ -80,9 +80,7 @@ def effects_of_all(cut: Cut, edges: Sequence[Edge], links: Iterable[Link]) -> fr
             f"{cut}: only namespace mode can limit a cut to one port; "
             "give the program netns=True, or leave out port="
         )
-    links_by_edge: defaultdict[Edge, list[Link]] = defaultdict(list)
-    for link in links:
-        links_by_edge[link.source, link.target].append(link)
+    links_by_edge = _by_edge(links)
     known = dict.fromkeys(name for edge in links_by_edge for name in edge)
     unknown = dict.fromkeys(name for edge in edges for name in edge if name not in known)
     if unknown:
@@ -93,6 +91,13 @@ def effects_of_all(cut: Cut, edges: Sequence[Edge], links: Iterable[Link]) -> fr
         requested = ", ".join(f"{source}->{target}" for source, target in edges) or "no edge"
         raise ValueError(f"{cut} {requested} acts on no link, so it would cut nothing")
     return effects
+
+
+def _by_edge(links: Iterable[Link]) -> Mapping[Edge, Sequence[Link]]:
+    links_by_edge: defaultdict[Edge, list[Link]] = defaultdict(list)
+    for link in links:
+        links_by_edge[link.source, link.target].append(link)
+    return links_by_edge
 
 
 class Ledger:
@@ -117,6 +122,15 @@ class Ledger:
     def begin(self, fault: ActiveCut) -> None:
         """Add a cut."""
         self.faults.append(fault)
+        self._notify_loss_observers()
+
+    def refresh(self, links: Iterable[Link]) -> None:
+        """Add the effects of the edges that the active cuts have gained."""
+        links_by_edge = _by_edge(links)
+        for fault in self.faults:
+            fault.effects = fault.effects.union(
+                *(effects_of(fault.cut, edge, links_by_edge) for edge in fault.edges)
+            )
         self._notify_loss_observers()
 
     def end(self, faults: Collection[ActiveCut]) -> None:

@@ -72,6 +72,9 @@ class Network(Protocol):
     ) -> ActiveCut:
         """Cut every (source, target) edge, verify the cut, and return it."""
 
+    def share_side(self, new: str, model: str) -> None:
+        """Put a node that has not been started on the side of another, in each active cut."""
+
     def heal(self, *faults: ActiveCut) -> None:
         """Heal cuts and verify the result. Cuts that are already healed are ignored."""
 

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
@@ -13,7 +13,7 @@ from cutheal.harness.plan.node_spec import NodeSpec
 from cutheal.harness.plan.start_steps import Step
 from cutheal.harness.programs.distributed import DistributedSystem, imported_client_errors
 from cutheal.harness.programs.node_plan import NodePlan
-from cutheal.harness.programs.protocol import Capability, Unsupported, require
+from cutheal.harness.programs.protocol import Capability
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -28,6 +28,7 @@ class ClusterPlan:
         nodes: The present nodes by name, each with the program of its first start.
         template: In a cluster of one program, what all nodes are made from. It is None with `nodes={...}`,
             or with a whole system.
+        former: The nodes that have been removed.
         start_steps: The steps that bring the initial nodes up, each with those that have to come before it.
         grow_to: The number of nodes that `add_node` may grow it to.
         time_scale: Wall-clock seconds per scaled second. None means the session's.
@@ -40,6 +41,7 @@ class ClusterPlan:
 
     nodes: Mapping[str, NodeSpec]
     template: NodeSpec | None
+    former: Mapping[str, NodeSpec] = field(default_factory=dict)
     start_steps: Mapping[Step, Sequence[Step]]
     grow_to: int | None
     time_scale: float | None
@@ -57,10 +59,8 @@ class ClusterPlan:
         return list(self.nodes.values())
 
     def spec_of(self, name: str) -> NodeSpec:
-        """Return the specification of a node. In a cluster of one program, it need not be a member now."""
-        if self.template and name not in self.nodes:
-            return replace(self.template, name=name)
-        return self.nodes[name]
+        """Return the specification of a node, which may have been removed."""
+        return self.nodes.get(name) or self.former[name]
 
     @cached_property
     def parts(self) -> Mapping[str, Part]:
@@ -87,28 +87,14 @@ class ClusterPlan:
 
     # ---- changes of membership ----
 
-    def require_growth(self, call: str) -> None:
-        """Raise Unsupported unless nodes may join and leave. With `grow_to`, a test vouches for that."""
-        if self.parts:
-            reason = "a system keeps its number of nodes; use kill() and restart(wipe=True) to replace one"
-            raise Unsupported(reason, Capability.GROWTH, call=call)
-        if self.template is None:
-            raise Unsupported(
-                "this needs a cluster of one program, as with program=; in nodes={...}, name every node, and "
-                "use kill() and restart() for one that is to be absent for a while",
-                Capability.GROWTH,
-                call=call,
-            )
-        if self.grow_to is None:
-            require(self, Capability.GROWTH, call)
-
-    def with_node(self, name: str) -> "ClusterPlan":
-        """Return the plan with a further node. `require_growth` says whether that is possible."""
-        return replace(self, nodes={**self.nodes, name: self.spec_of(name)})
+    def with_node(self, spec: NodeSpec) -> "ClusterPlan":
+        """Return the plan with a further node. `growth.py` says whether that is possible."""
+        return replace(self, nodes=_regrouped({**self.nodes, spec.name: spec}))
 
     def without_node(self, name: str) -> "ClusterPlan":
         """Return the plan without one of its nodes."""
-        return replace(self, nodes={spec.name: spec for spec in self.specs if spec.name != name})
+        remaining = {spec.name: spec for spec in self.specs if spec.name != name}
+        return replace(self, nodes=_regrouped(remaining), former={**self.former, name: self.nodes[name]})
 
     # ---- what holds for all nodes together ----
 
@@ -193,6 +179,20 @@ def make_part(key: str, system: DistributedSystem, specs: Sequence[NodeSpec], *,
     group = _family_group(specs)
     writers = tuple(name for name in group.members if resolve_awaitable(system.serves_clients(name)))
     return Part(**vars(replace(group, writers=writers)), key=key, system=system, is_ready_made=is_ready_made)
+
+
+def _regrouped(nodes: Mapping[str, NodeSpec]) -> dict[str, NodeSpec]:
+    """Return the nodes with parts that have exactly these as their members."""
+    parts = {
+        part: make_part(
+            part.key,
+            part.system,
+            [spec for spec in nodes.values() if spec.part == part],
+            is_ready_made=part.is_ready_made,
+        )
+        for part in {spec.part for spec in nodes.values() if spec.part}
+    }
+    return {name: replace(spec, part=parts[spec.part]) if spec.part else spec for name, spec in nodes.items()}
 
 
 def _family_group(specs: Sequence[NodeSpec]) -> Group:

@@ -48,6 +48,13 @@ class Part(Group):
     system: DistributedSystem
     is_ready_made: bool
 
+    def __eq__(self, other: object) -> bool:
+        """A system stays the same when its members change."""
+        return isinstance(other, Part) and other.key == self.key and other.system is self.system
+
+    def __hash__(self) -> int:
+        return hash(self.key)
+
     def __str__(self) -> str:
         return f"{self.key} ({self.system.name})" if self.key else self.system.name
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
 from cutheal.harness.plan.group import Part
-from cutheal.harness.programs.protocol import Observed, Probing, Program, View
+from cutheal.harness.programs.protocol import MemberProcedure, Observed, Probing, Program, View
 from cutheal.harness.programs.variant import PLAIN, Variant
 
 
@@ -52,6 +52,8 @@ class NodeSpec:
 
     The nodes of a family are each other's `{members}`, and `wait_converged` compares their data.
     """
+    like: str = ""
+    """For a node that was added, the initial node from which its program stems."""
     variant: Variant = PLAIN
     is_users: bool = True
     """Whether it runs a program of the user's own, and not nodecore or a ready-made system."""
@@ -73,6 +75,9 @@ class NodeSpec:
     """The command that runs once before the first node of its family starts."""
     form: Callable[..., object] | None = None
     """Joins all nodes that have this function into one system."""
+    join: MemberProcedure | None = None
+    leave: MemberProcedure | None = None
+    """What its program or its system does when it is added, and when it is removed."""
     restart: Literal["always", "on-failure"] | None = None
     """When cutheal starts it again after an exit."""
     takes_restart_policy: bool = False

@@ -247,6 +247,27 @@ class DistributedSystem(ABC):
             others[0].api.delete(f"/members/{node.name}")
         """
 
+    def join(self, node: Any, others: Sequence[Any]) -> object:  # noqa: ARG002 - subclasses use them
+        """Make a new node a member, as `ExternalProgram(join=)` does. Without it, the members are fixed.
+
+        The node runs the program of another member. Before a `yield`, it has not been started, and this
+        method can write its `data_dir`. `form` is polled afterward.
+
+        Example:
+            if node.address not in others[0].api.document("/members"):
+                others[0].api.post("/members", node.address)
+            yield
+        """
+        return None
+
+    def leave(self, node: Any, others: Sequence[Any]) -> object:  # noqa: ARG002 - subclasses use them
+        """End the membership of a node that may lead or be down, as `ExternalProgram(leave=)` does.
+
+        Example:
+            others[0].api.delete(f"/members/{node.address}")
+        """
+        return None
+
     def default_key(self, nodes: Sequence[Any]) -> str | None:  # noqa: ARG002 - subclasses use it
         """Return the key whose leader a call without `key=` means, if each key has its own.
 

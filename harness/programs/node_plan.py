@@ -94,6 +94,9 @@ class NodePlan:
     """The same as `dial` for each named port that has links of its own, by port name."""
     server_dial: tuple[tuple[str, str], ...] = ()
     """Pairs of the address of a server outside the cluster and the link that leads to it."""
+    former_links: Mapping[str, Address] = field(default_factory=dict)
+    former_doors: Mapping[str, Mapping[str, Address]] = field(default_factory=dict)
+    """The `links` and `doors` that removed nodes have had. A command line may still name those nodes."""
     is_added: bool = False
     """Whether it was added to a cluster that was already running."""
     config: Mapping[str, Any] = field(default_factory=dict)

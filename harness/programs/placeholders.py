@@ -20,13 +20,12 @@ PLAN_ATTRIBUTES = (
     "peer_port",
     "address",
     "data_dir",
-    "links",
     "config",
     "time_scale",
 )
 """The placeholders whose value is the plan's attribute of the same name."""
 
-NAMES = (*PLAN_ATTRIBUTES, "peers", "members", "listen", "advertise", "nodes")
+NAMES = (*PLAN_ATTRIBUTES, "links", "peers", "members", "listen", "advertise", "nodes")
 
 _OF_SYSTEM = r"(?:url|addresses|primary_url|primary_address)\[[^][{}]*\]"
 """The start of `{url[db]}` or `{addresses[db]}`. Without a key, or after `$`, both are shell variables."""
@@ -171,6 +170,7 @@ def _unknown_placeholder(placeholder: str, template: str) -> ProgramError:
 
 def _values(plan: NodePlan) -> Mapping[str, object]:
     return {name: getattr(plan, name) for name in PLAN_ATTRIBUTES} | {
+        "links": {**plan.former_links, **plan.links},
         "url": plan.urls,
         "primary_url": plan.primary_urls,
         "primary_address": plan.primary_addresses,
@@ -179,5 +179,7 @@ def _values(plan: NodePlan) -> Mapping[str, object]:
         "members": ",".join(plan.members),
         "listen": Addresses({"": plan.address, **plan.ports}),
         "advertise": Addresses(plan.doors.get(plan.name, {"": plan.client_address})),
-        "nodes": {name: Addresses(advertised) for name, advertised in plan.doors.items()},
+        "nodes": {
+            name: Addresses(advertised) for name, advertised in {**plan.former_doors, **plan.doors}.items()
+        },
     }

@@ -105,7 +105,7 @@ _IF_MISSING = {
     Capability.CONVERGENCE: "does not report its data, so cutheal cannot check whether its nodes agree; give "
     "it data= or digest=, or use wait_until",
     Capability.MEMBERS: "does not report which members its nodes consider healthy; give it members=",
-    Capability.GROWTH: "is not known to take in new nodes; if it does, create the cluster with grow_to=",
+    Capability.GROWTH: "is not known to take in new nodes; give it join= and leave=, or pass grow_to=",
     Capability.SERVICES: "is not a service registry; use node.api to send requests to its nodes",
     Capability.RESET: "cannot be reset while it runs; give it reset=",
     Capability.CP: "has no CP protocol",
@@ -350,6 +350,10 @@ def describe_non_program(value: object) -> str:
     if isinstance(value, type) and hasattr(value, "programs"):
         return f"expected {value.__name__}(), with parentheses, got the class"
     return f"{EXPECTED_PROGRAM}, got {value!r}"
+
+
+MemberProcedure = Callable[[Any, list[Any]], object]
+"""A `join=` or a `leave=`. It takes the node and the other running nodes, and may be a generator function."""
 
 
 class Capable(Protocol):

@@ -411,7 +411,7 @@ def _failovers(prefix: str, cluster: Cluster, began_s: float) -> Iterator[Failov
 
 
 def _cluster_requests(prefix: str, cluster: Cluster, began_s: float) -> Iterator[RequestRecord]:
-    for node in cluster.nodes:
+    for node in cluster.parts.all_nodes:
         for entry in node.state.client.own_requests.since(_to_ns(began_s)):
             yield RequestRecord(
                 node=prefix + node.name,
@@ -443,7 +443,7 @@ def _fault_span(fault: ActiveFault, rename: Callable[[str], str], began_s: float
 
 def _node_records(prefix: str, cluster: Cluster) -> Iterator[NodeRecord]:
     labels = cluster.parts.leaders.group_labels()
-    for node in cluster.nodes:
+    for node in cluster.parts.all_nodes:
         # The clusters of one test hold separate elections too.
         group = (prefix + labels.get(node.name, "")).removesuffix("-")
         seen_leading = tuple(_seen_leading(node.name, cluster.parts.leaders.sightings))

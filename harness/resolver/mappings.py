@@ -88,6 +88,8 @@ def _nodes_of_system(key: str, system: DistributedSystem) -> list[NodeSpec]:
     part = make_part(key, system, specs, is_ready_made=is_ready_made(system)) if specs else None
     if part is None or not part.writers:
         raise ProgramError(f"{system.name}: expected at least one node that serves clients, got none")
+    if type(system).join is not DistributedSystem.join:
+        specs = [replace(spec, join=system.join, leave=system.leave) for spec in specs]
     return [replace(spec, part=part, is_users=not part.is_ready_made) for spec in _in_families(specs)]
 
 

@@ -91,6 +91,8 @@ def _external(spec: NodeSpec, program: ExternalProgram) -> NodeSpec:
         after=program.after,
         before=program.before,
         form=program.form,
+        join=program.join,
+        leave=program.leave,
         restart=program.restart,
         takes_restart_policy=True,
         netns=bool(runs.netns),

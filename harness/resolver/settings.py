@@ -8,6 +8,7 @@ from typing import Any
 from cutheal.execution.clock import SPEED_MAX
 from cutheal.harness.nodecore_program.program import CALLS_PER_PAIR_S
 from cutheal.harness.plan.cluster_plan import ClusterPlan
+from cutheal.harness.plan.growth import why_fixed
 from cutheal.harness.programs.protocol import BadSpec, ProgramError
 from cutheal.harness.resolver import platform
 
@@ -47,10 +48,9 @@ def check_count(argument: str, count: object, *, minimum: int, netns: bool, is_o
 def check_settings(plan: ClusterPlan) -> None:
     """Raise BadSpec, ProgramError or Unsupported unless a plan's settings are valid and fit its nodes."""
     if plan.grow_to is not None:
-        is_of_mapping = plan.template is None
-        check_count(
-            "grow_to", plan.grow_to, minimum=len(plan.nodes), netns=plan.netns, is_of_mapping=is_of_mapping
-        )
+        check_count("grow_to", plan.grow_to, minimum=len(plan.nodes), netns=plan.netns, is_of_mapping=False)
+        if all(reasons := [why_fixed(plan, name) for name in plan.nodes]):
+            raise BadSpec(f"grow_to: {reasons[0]}")
     _check_config(plan, plan.config)
     _check_time(plan)
     if plan.disk not in (True, False):

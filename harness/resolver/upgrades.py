@@ -64,7 +64,7 @@ def new_program_of(new: Description, first: NodeSpec, on_progress: Callable[[str
             raise ProgramError(f"cannot upgrade {node} to {new.name}: it is not a node of such a system")
         prepare_systems(new, on_progress)
         new = in_mode(new, netns=first.netns)
-        program = first.program if new == part.system else _programs_of(part, new)[node]
+        program = first.program if new == part.system else _programs_of(part, new)[first.like or node]
     if not protocol.is_program(program):
         raise ProgramError(f"cannot upgrade {node}: {protocol.describe_non_program(program)}")
     return program
@@ -80,8 +80,9 @@ def _programs_of(part: Part, new: DistributedSystem) -> Mapping[str, Program]:
         raise ProgramError(f"cannot upgrade {part} to {new.name}, which is another system")
     programs = resolve_awaitable(new.programs(prefix_of(part.key)))
     problem = resolve_awaitable(part.system.upgrade_problem(new))
-    if programs.keys() != set(part.members):
-        problem = f"it has {len(part.members)} nodes, and the new version would have {len(programs)}"
+    initial = resolve_awaitable(part.system.programs(prefix_of(part.key)))
+    if programs.keys() != initial.keys():
+        problem = f"it has {len(initial)} nodes, and the new version would have {len(programs)}"
     if problem:
         raise ProgramError(f"cannot upgrade {part}: {problem}")
     versions.append((new, programs))
@@ -104,8 +105,15 @@ def resolve_upgrade(
     """
     new = resolve_node(current.name, program)
     new = replace(
-        new, part=current.part, family=current.family, variant=current.variant, is_users=current.is_users
+        new,
+        like=current.like,
+        part=current.part,
+        family=current.family,
+        variant=current.variant,
+        is_users=current.is_users,
     )
+    if current.part:
+        new = replace(new, join=current.join, leave=current.leave)
     problem = _different_kind(current, new)
     if problem is None:
         if new.prepare:

@@ -32,6 +32,9 @@ FAST_RESPONSES_PER_NEW_CLIENT = 10
 
 PAUSE_WITHIN_REAL_S = 1.0
 
+ADDED_PROCESSES = 1_000_000
+"""The process IDs of a client that is added begin at a multiple of this."""
+
 STOP_TIMEOUT_REAL_S = 30.0
 """A client that takes longer than this to stop presumably makes requests without a timeout."""
 
@@ -135,7 +138,6 @@ class Workload:
     ) -> None:
         self._plan = plan
         self._writer = writer
-        self._connect = connect
         self._stopping = threading.Event()
         self._unpaused = threading.Event()
         self._unpaused.set()
@@ -145,10 +147,14 @@ class Workload:
         self._in_flight = 0
         self._fast_streak = 0
         self._started_clients = plan.begin_with or plan.clients
+        self._calls = [CallGenerator(plan, number) for number in range(plan.clients)]
         self._threads = [
-            threading.Thread(target=self._run, args=(number,), name=f"cutheal-client-{number}", daemon=True)
-            for number in range(plan.clients)
+            self._new_thread(number, partial(connect, number), calls)
+            for number, calls in enumerate(self._calls)
         ]
+        self._added_threads: list[threading.Thread] = []
+        self._departed: set[str] = set()
+        """The nodes whose clients end after their current operation."""
 
     def __enter__(self) -> Self:
         for thread in self._threads[: self._started_clients]:
@@ -179,10 +185,11 @@ class Workload:
         self._stopping.set()
         deadline = monotonic() + STOP_TIMEOUT_REAL_S
         # A thread only starts later ones, so joining in order cannot miss a thread that starts meanwhile.
-        for thread in self._threads:
+        threads = [*self._threads, *self._added_threads]
+        for thread in threads:
             if thread.ident is not None:
                 thread.join(max(0.0, deadline - monotonic()))
-        stuck = [thread.name for thread in self._threads if thread.is_alive()]
+        stuck = [thread.name for thread in threads if thread.is_alive()]
         if is_quiet:
             return
         self._raise_client_error()
@@ -193,34 +200,62 @@ class Workload:
             )
 
     @contextmanager
-    def _paused(self) -> Iterator[None]:
-        """Begin no operation during a block, so that a drill can tell which nodes its own client uses."""
-        self._unpaused.clear()
+    def _paused(self, within_real_s: float = PAUSE_WITHIN_REAL_S) -> Iterator[None]:
+        """Begin no operation during a block, in which a drill or a comparison needs the nodes to itself."""
+        with self._lock:
+            self._unpaused.clear()
         try:
             with suppress(WaitTimeout):  # An operation that hangs gets no response either.
-                wait_for("the clients to pause", lambda: not self._in_flight, bool, PAUSE_WITHIN_REAL_S)
+                wait_for("the clients to pause", lambda: not self._in_flight, bool, within_real_s)
             yield
         finally:
             self._unpaused.set()
 
-    def _run(self, number: int) -> None:
+    def _add_client(self, connect: Callable[[], Client]) -> None:
+        """Start a further client, for a node that has joined or in place of one that has left."""
+        if not self._stopping.is_set():
+            process = ADDED_PROCESSES * (len(self._added_threads) + 1)
+            self._added_threads.append(self._new_thread(process, connect, self._calls[0].fork(process)))
+            self._added_threads[-1].start()
+
+    def _end_clients_of(self, node: str) -> None:
+        """Let the clients of a node begin no further operation."""
+        self._departed.add(node)
+
+    def _new_thread(
+        self, process: int, connect: Callable[[], Awaitable[Client] | Client], calls: CallGenerator
+    ) -> threading.Thread:
+        run = partial(self._run, process, connect, calls)
+        return threading.Thread(target=run, name=f"cutheal-client-{process}", daemon=True)
+
+    def _run(
+        self, process: int, connect: Callable[[], Awaitable[Client] | Client], calls: CallGenerator
+    ) -> None:
         try:
-            client = resolve_awaitable(self._connect(number))
+            client = resolve_awaitable(connect())
             try:
-                self._run_operations(number, client)
+                self._run_operations(process, client, calls)
             finally:
                 resolve_awaitable(client.close())
         except BaseException as error:  # noqa: BLE001 - the test's thread raises it again
             self._client_errors.append(error)
             self._stopping.set()
 
-    def _run_operations(self, process: int, client: Client) -> None:
-        calls = CallGenerator(self._plan, process)
-        error_streak = 0
+    def _begin_operation(self, client: Client) -> bool:
+        """Wait out a pause, and count an operation as in flight. Return False if the client has to end."""
         while self._unpaused.wait() and not self._stopping.is_set():
-            call = self._adapt(calls.next_call(), client)
             with self._lock:
-                self._in_flight += 1
+                if self._departed and client.asks in self._departed:
+                    return False
+                if self._unpaused.is_set():
+                    self._in_flight += 1
+                    return True
+        return False
+
+    def _run_operations(self, process: int, client: Client, calls: CallGenerator) -> None:
+        error_streak = 0
+        while self._begin_operation(client):
+            call = self._adapt(calls.next_call(), client)
             started = monotonic()
             kind, result = perform(self._writer, process, client, call)
             is_fast = kind is Kind.OK and monotonic() - started < FAST_RESPONSE_REAL_S

@@ -83,7 +83,7 @@ def test_timeout_names_the_nodes_that_did_not_read_their_members_file(
     cluster_factory: ClusterFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = cluster_factory(nodes=2, grow_to=3, config={"timings.lookup_file_s": 10_000})
-    monkeypatch.setattr("cutheal.harness.cluster.deployment.MEMBERS_READ_WITHIN_S", 1.0)
+    monkeypatch.setattr("cutheal.harness.cluster.member_changes.MEMBERS_READ_WITHIN_S", 1.0)
     with pytest.raises(ConditionNotMet, match=r"s1, s2 to know s3"):
         cluster.add_node()
     with pytest.raises(ConditionNotMet, match=r"s1 to remove s2 from their members; last seen: \['s1'\]"):

@@ -17,6 +17,11 @@ KEYS = http_route("/keys/{key}")
 
 SHORT_ROUNDS = ("failover", "concurrent_clients", "crash_in_catch_up", "clock_skew")
 
+MEMBER_SCENARIOS = ("replace_node", "grow_and_shrink", "removed_node_returns")
+
+GROWING = ("last_writer_wins", "add_wins", "remove_wins")
+"""The designs that can change their members."""
+
 FACTORIES = {
     "last_writer_wins": last_writer_wins.make_app,
     "add_wins": add_wins.make_app,
@@ -31,6 +36,20 @@ CONFLICTS = {design: "any" if design in ("add_wins", "remove_wins") else "latest
 
 def program(make_app, env=None, *, netns=False, **options):
     return ExternalProgram(Wsgi(make_app, env=env or {}, netns=netns), **{"data": "/keys", **options})
+
+
+def join(node, others):
+    for other in others:
+        other.api.post("/link", json={"peer": node.name, "address": other.plan.links[node.name]})
+
+
+def leave(node, others):
+    for other in others:
+        other.api.post("/unlink", json={"peer": node.name})
+
+
+def growing(make_app, env=None, **options):
+    return program(make_app, env, join=join, leave=leave, **options)
 
 
 def program_of(design, *, netns=False):

@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal import SCENARIOS
-from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, SHORT_ROUNDS, program_of
+from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, MEMBER_SCENARIOS, SHORT_ROUNDS, program_of
 
 pytestmark = pytest.mark.takes_long
 
@@ -16,7 +16,10 @@ HARDEST = {
 }
 
 LONG_ROUNDS = [
-    (design, scenario) for scenario in SCENARIOS for design in FACTORIES if scenario not in SHORT_ROUNDS
+    (design, scenario)
+    for scenario in SCENARIOS
+    for design in FACTORIES
+    if scenario not in SHORT_ROUNDS + MEMBER_SCENARIOS
 ]
 
 BEYOND_RAFT = ("elections", "empty_node_meets_stale_node")

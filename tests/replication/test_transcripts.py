@@ -16,7 +16,7 @@ import pytest
 
 from cutheal import SCENARIOS, read_history
 from cutheal.harness.checkers.eventual.checker import describe_value
-from tests.replication.subjects import KEYS, SHORT_ROUNDS, on_store
+from tests.replication.subjects import KEYS, MEMBER_SCENARIOS, SHORT_ROUNDS, on_store
 
 pytestmark = pytest.mark.takes_long
 
@@ -32,7 +32,7 @@ STORIES_OF_SHORT_ROUNDS = {
     "clock_skew": ["skew-update", "skew-delete"],
 }
 
-LONG_ROUNDS = [name for name in SCENARIOS if name not in SHORT_ROUNDS]
+LONG_ROUNDS = [name for name in SCENARIOS if name not in SHORT_ROUNDS + MEMBER_SCENARIOS]
 
 TIMING_DEPENDENT = ["flapping"]
 """Scenarios whose writes depend on timing, so their transcripts contain only the faults."""

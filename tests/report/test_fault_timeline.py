@@ -111,6 +111,7 @@ def test_faults_count_as_active_when_the_exception_was_raised() -> None:
                 faults=[outer, inner],
                 parts=Namespace(
                     leaders=Namespace(group_labels=dict),
+                    all_nodes=[],
                     features=Features(),
                 ),
                 stall_warning=lambda _since: "",

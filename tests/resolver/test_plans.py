@@ -19,6 +19,7 @@ from cutheal import (
     Unsupported,
     Wsgi,
 )
+from cutheal.harness.plan.growth import unused_name, usual_model
 from cutheal.harness.plan.replicas import guess_replicas
 from cutheal.harness.resolver import clusters
 from cutheal.harness.resolver.preview import preview
@@ -174,6 +175,7 @@ def test_the_node_limit_depends_on_the_network_mode(program, limit):
     [
         ({"nodes": 0}, BadSpec, "nodes"),
         ({"nodes": 3, "grow_to": 2}, BadSpec, "grow_to"),
+        ({"program": Pair(), "grow_to": 5}, BadSpec, "wipe=True"),
         ({"program": Pair(), "nodes": 5}, BadSpec, r"Pair\(nodes=5\)"),
         ({"nodes": {"web": WEB}, "program": WEB}, BadSpec, "program"),
         ({"program": WEB, "cp": True}, BadSpec, "cp=True"),
@@ -205,16 +207,51 @@ def test_a_container_has_the_ports_that_only_its_files_name():
     assert "gossip" in Container("db", port=1, files={"/etc/db.conf": "bind {listen[gossip]}"}).ports
 
 
+class GrowingPair(Pair):
+    def join(self, *_):
+        pass
+
+
 def test_a_change_of_membership_yields_a_new_plan():
-    plan = resolve(nodes=2)
-    changed = plan.with_node("s3").without_node("s1")
-    assert (members_of(plan), members_of(changed)) == ("s1 s2", "s2 s3")
+    plan = resolve(program=GrowingPair())
+    changed = plan.with_node(replace(plan.nodes["b"], name="c")).without_node("a")
+    assert (members_of(plan), members_of(changed)) == ("a b witness", "b witness c")
+    assert (changed.parts[""], changed.parts[""].writers) == (plan.parts[""], ("b", "c"))
 
 
-def test_a_program_that_cannot_grow_needs_grow_to():
-    resolve(program=WEB, grow_to=4).require_growth("add_node")
-    with pytest.raises(Unsupported):
-        resolve(program=WEB).require_growth("add_node")
+@pytest.mark.parametrize(
+    ("keywords", "models"),
+    [
+        ({"nodes": 2}, ("s1", "s2")),
+        ({"program": WEB, "nodes": 1, "grow_to": 4}, ("s1",)),
+        ({"program": replace(WEB, join=print), "nodes": 1}, ("s1",)),
+        ({"nodes": {"master": WEB, "vol1": STORE, "vol2": STORE}, "grow_to": 4}, ("vol1", "vol2")),
+        ({"nodes": {"web": WEB, "db": GrowingPair()}}, ("db-a", "db-b")),
+    ],
+)
+def test_the_largest_group_that_can_grow_does_so_by_default(keywords, models):
+    assert usual_model(resolve(**keywords), "add_node") == models
+
+
+@pytest.mark.parametrize(
+    ("keywords", "remedy"),
+    [
+        ({"program": WEB}, "join="),
+        ({"program": Pair()}, "wipe=True"),
+        ({"nodes": {"web": WEB, "db": STORE}, "grow_to": 3}, "like="),
+    ],
+)
+def test_a_cluster_that_cannot_tell_how_to_grow_names_the_remedy(keywords, remedy):
+    with pytest.raises(Unsupported, match=remedy):
+        usual_model(resolve(**keywords), "add_node")
+
+
+@pytest.mark.parametrize(
+    ("like", "taken", "name"), [("vol1", [], "vol4"), ("master", [], "master2"), ("vol1", ["vol4"], "vol5")]
+)
+def test_a_new_node_gets_a_number_that_none_has_had(like, taken, name):
+    plan = resolve(nodes={"master": WEB, "vol1": STORE, "vol3": STORE}).without_node("vol3")
+    assert unused_name(plan, like, taken) == name
 
 
 @pytest.mark.parametrize(

@@ -34,6 +34,8 @@ def check_eventual(history: History) -> Conclusion:
     checked = 0
     for key, subhistory in subhistories.items():
         finals = final_reads(subhistory)
+        if len(history.replica_changes) > 1:  # A node that has left may have been read before that.
+            finals = {node: finals[node] for node in finals if node in circumstances.replicas}
         if missing := [node for node in circumstances.replicas if node not in finals]:
             unread.append((key, missing))
             continue

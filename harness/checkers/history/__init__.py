@@ -25,6 +25,7 @@ Under time dilation, the first line records the factor and the time at which it 
 For the model "eventual", further `info` lines of the nemesis record the store's `Promises` under `promises`,
 and the name of each node that has lost its data under `data-loss`. A store that is not durable has such a
 line for every start of a node, with `"wiped": true` if the node's files were removed.
+When the members change, a further line of `promises` has the new replicas.
 
 Each line is written at once and unbuffered, so a writer that is killed loses at most its last line.
 """
@@ -139,6 +140,7 @@ class History:
         promises: What the store promises, for the model "eventual".
         losses: When a node has lost its data, for the same model.
         wipes: Those losses in which the node's files were removed, as opposed to its memory alone.
+        replica_changes: Each time from which other nodes were the replicas, with their names.
     """
 
     operations: Sequence[Operation]
@@ -148,6 +150,7 @@ class History:
     promises: Promises = field(default_factory=Promises)
     losses: tuple[DataLoss, ...] = ()
     wipes: tuple[DataLoss, ...] = ()
+    replica_changes: tuple[tuple[int, tuple[str, ...]], ...] = ()
 
     def in_flight(self, time_ns: int) -> int:
         """Return how many operations had been invoked but not completed at a given time.

@@ -31,6 +31,7 @@ class FaultEvents:
     def __init__(self) -> None:
         self.pace: Pace = REAL_PACE
         self.promises = Promises()
+        self.replica_changes: list[tuple[int, tuple[str, ...]]] = []
         self.losses: list[DataLoss] = []
         self.wipes: list[DataLoss] = []
         self._healed: list[FaultSpan] = []
@@ -45,6 +46,7 @@ class FaultEvents:
             self.pace = Pace(event["value"], time_ns)
         elif f == PROMISES:
             self.promises = _convert(PROMISES, value, Promises)
+            self.replica_changes.append((time_ns, self.promises.replicas))
         elif f == DATA_LOSS and isinstance(value, str):
             self.losses.append(DataLoss(time_ns, value))
             if self.promises.durable or event.get("wiped") is True:

@@ -140,6 +140,7 @@ class HistoryBuilder:
             promises=self._faults.promises,
             losses=tuple(self._faults.losses),
             wipes=tuple(self._faults.wipes),
+            replica_changes=tuple(self._faults.replica_changes),
         )
 
     def add_event(self, event: Json, interval: int | None = None) -> None:

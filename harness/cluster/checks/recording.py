@@ -4,6 +4,8 @@ A fault gets one event when it is verified, and another when healing begins. A p
 paused or down is recorded as a fault too.
 """
 
+from collections.abc import Iterable
+from dataclasses import replace
 from itertools import chain, count
 from math import inf
 from pathlib import Path
@@ -31,6 +33,7 @@ from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.cause import with_cause
 from cutheal.harness.faults.facts import FaultFacts, process_facts
+from cutheal.harness.machine.processes.process import ProcessState
 
 _NS_PER_S = 1_000_000_000
 
@@ -67,8 +70,8 @@ class Recording:
         self.writer = writer_type(self.path, cluster.deployment.pace)
         """Pass this to a workload, or write the events of your own client to it."""
         self._is_durable = promises is None or promises.durable
-        if promises:
-            self.writer.write(NEMESIS, Kind.INFO, Call(f=PROMISES, value=msgspec.to_builtins(promises)))
+        self._promises = promises
+        self._set_replicas(promises.replicas if promises else ())
 
     def __enter__(self) -> Self:
         for fault in self._cluster.faults.injected:
@@ -86,6 +89,16 @@ class Recording:
             node.lifecycle.reset_watchers.remove(self._on_reset)
         self.writer.close()
         self._histories.periods[self.path] = (self._began, monotonic())
+
+    def _set_replicas(self, names: Iterable[str]) -> None:
+        """Record which nodes have to agree from now on, if the history has promises."""
+        if self._promises:
+            promises = msgspec.to_builtins(replace(self._promises, replicas=tuple(names)))
+            self.writer.write(NEMESIS, Kind.INFO, Call(f=PROMISES, value=promises))
+
+    def _lose_node(self, node: Node) -> None:
+        """Record that what only this node has is gone, because it is out of reach and may never return."""
+        self._on_reset(node.state, is_wipe=True)
 
     def _discard(self) -> None:
         """Delete the history of a recording that has ended."""
@@ -121,7 +134,10 @@ class Recording:
         if condition.is_fault and since_s not in node.state.maintenance_times:
             description = with_cause(f"{node.name} {condition}")
             number = self._write_start(description, process_facts(node.name, condition), since_s)
-            self._downtimes[node.name] = (number, description)
+            if condition is ProcessState.REMOVED:  # The others no longer miss it.
+                self._write_end(number, description, since_s)
+            else:
+                self._downtimes[node.name] = (number, description)
 
     def _on_reset(self, node: NodeState, is_wipe: bool) -> None:
         """Record a loss of data. A node that is not durable has one at each start, wiped or not."""

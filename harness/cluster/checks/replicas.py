@@ -87,7 +87,7 @@ class Replicas:
         """For a node whose final reads its client has taken elsewhere, the *stand-in* that served them."""
         self.can_call_in_parallel = in_parallel
         """Whether the clients are our own, which share no state and have timeouts."""
-        self._nodes = nodes
+        self._nodes = list(nodes)
         self._make_client = make_client
         self._writer = writer
         self._process_suffix = process_suffix
@@ -98,6 +98,18 @@ class Replicas:
         self._pool = (
             ThreadPoolExecutor(len(nodes), thread_name_prefix="cutheal-reads") if in_parallel else None
         )
+
+    def set_nodes(self, nodes: Sequence[Node]) -> None:
+        """Have a client for exactly these nodes from now on. Those of other threads are not affected."""
+        earlier, self._nodes = self.clients, list(nodes)
+        self.clients = {
+            node.name: earlier.pop(node.name) if node.name in earlier else self._make_client(node)
+            for node in nodes
+        }
+        for name, client in earlier.items():
+            client.close()
+            self.errors.pop(name, None)
+            self.stand_ins.pop(name, None)
 
     def for_thread(self, number: int) -> "Replicas":
         """Return new clients for another thread, which has to create and close them."""

@@ -120,13 +120,17 @@ class StoreChoice:
     def replicas(self, roster: Roster) -> list[Node]:
         """Return all nodes that hold the store's data at present."""
         if self.named_replicas:
-            return roster.nodes_named(self.named_replicas)
+            return [node for node in roster.nodes if _is_among(node, self.named_replicas, roster)]
         if self.declared and (part := self.nodes[0].state.part):
             return _data_nodes(roster, part, self.declared)
         guess = guess_replicas(roster.plan, [node.name for node in self.nodes])
         if guess.is_uncertain:
             roster.replica_guess = f"replicas: {', '.join(guess.names)} (guessed; name them with replicas=)"
         return roster.nodes_named(guess.names)
+
+    def takes_writes(self, added: Node, roster: Roster) -> bool:
+        """Return whether a node that has been added is like one of those to which the clients connect."""
+        return _is_among(added, [node.name for node in self.nodes], roster)
 
     def promises(self, roster: Roster, conflicts: str | None, durable: bool | None) -> Promises:
         """Return the promises of the store, with defaults for those that the test has left out."""
@@ -146,19 +150,28 @@ class StoreChoice:
     ) -> Callable[[Node], FunctionClient]:
         """Return a function that creates a client for a node."""
         errors = (*cluster.deployment.plan.no_answer, *no_answer)
-        names_by_address = {
-            address: node.name
-            for node in cluster.nodes
-            for address in (node.address, node.plan.address, *node.plan.ports.values())
-        }
-        return lambda node: client_type(
-            self.functions,
-            node.plan,
-            self.connect,
-            errors,
-            short_timeouts=cluster.mode.takes_shortcuts,
-            names_by_address=names_by_address,
-        )
+        names_by_address: dict[str, str] = {}
+
+        def make_client(node: Node) -> FunctionClient:
+            for each in cluster.nodes:  # The earlier clients thus learn of a node that has been added, too.
+                addresses = (each.address, each.plan.address, *each.plan.ports.values())
+                names_by_address.update(dict.fromkeys(addresses, each.name))
+            return client_type(
+                self.functions,
+                node.plan,
+                self.connect,
+                errors,
+                short_timeouts=cluster.mode.takes_shortcuts,
+                names_by_address=names_by_address,
+            )
+
+        return make_client
+
+
+def _is_among(node: Node, names: Sequence[str], roster: Roster) -> bool:
+    """Return whether a node has one of some names, or has been added like a node that has one."""
+    models = {roster.plan.spec_of(name).like or name for name in names}
+    return node.name in names or node.state.spec.like in models
 
 
 def choose_store(roster: Roster, arguments: StoreArguments) -> StoreChoice:
@@ -182,7 +195,7 @@ def _apply_rules(roster: Roster, arguments: StoreArguments) -> StoreChoice:
     targets = roster.nodes_for_clients(named or list(roster.systems)) or list(roster.nodes)
     part = _system_of(roster, targets, has_test_functions=bool(given))
     clients = _clients_of(part, arguments) if part else None
-    program_connect = connect or roster.plan.connect
+    program_connect = connect or roster.connect
 
     if model == EVENTUAL and part and clients and clients.replicated:  # Rule 1
         arguments = _with_clients_of_subclass(part, clients, arguments)

@@ -20,6 +20,7 @@ from cutheal.harness.faults.scheduled import ScheduledFault
 from cutheal.harness.faults.topology import EndpointOrName
 from cutheal.harness.machine.clocks.skew import WHY_NO_SKEW
 from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.plan.growth import usual_model
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 from cutheal.harness.resolver.clusters import Description
 
@@ -255,7 +256,9 @@ class NemesisFactory:
         """Raise Unsupported unless the cluster allows a kind of fault that concerns no single node."""
         plan = self._cluster.deployment.plan
         if fault_type_of(kind) is AddNode:
-            plan.require_growth(call)
+            if plan.spec_of(next(iter(usual_model(plan, call)))).join:
+                reason = "its procedure needs a quorum, which other faults take away; call cluster.add_node()"
+                raise Unsupported(reason, Capability.GROWTH, call=call)
             return
         for capability in _capabilities_for(kind):
             require(plan, capability, call)

@@ -9,7 +9,7 @@ a restart waits for the disk fault to end, and a disk fault waits for a starting
 """
 
 import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from functools import partial
 from heapq import heapify, heappop, heappush
@@ -234,7 +234,7 @@ class Nemesis(ThreadedAsyncContext):
         if self._sleep_until(self.schedule.for_s):
             targets.check_leaders(self._starts)
 
-    def _try_to_start(self, index: int, targets: FaultTargets) -> float:
+    def _try_to_start(self, index: int, targets: FaultTargets) -> float | None:
         """Start a fault and return when it ends, or return when to try again if it has to wait."""
         retry_at_s = self._postponed_until(index)
         if retry_at_s is not None:
@@ -244,6 +244,9 @@ class Nemesis(ThreadedAsyncContext):
         if start is None:
             return self._next_poll_s()
         fault = self._resolved(start)
+        if any(name in self._former for name in fault.targets):
+            self._postponed.remove(index)
+            return None  # The test has removed that node meanwhile.
         is_reserved = self._triggers.reserve(index, fault)
         if not is_reserved or (isinstance(fault, InjectDiskFault) and self._is_starting(fault.node)):
             return self._next_poll_s()
@@ -275,7 +278,7 @@ class Nemesis(ThreadedAsyncContext):
             return max(ends_s)
         if active.fault.leaves_node:
             self._triggers.release(index)  # The node's very first line may be the one that is awaited.
-        self._active.pop(index).end()
+        self._end(self._active.pop(index))
         self._triggers.release(index)
         has_other_faults = self._triggers.has_any or not self._cluster.deployment.links.no_faults_active()
         if active.fault.ends_with_restart() and has_other_faults:
@@ -284,7 +287,8 @@ class Nemesis(ThreadedAsyncContext):
         return None
 
     def _mark_starting(self, names: Iterable[str]) -> None:
-        self._starting.update(dict.fromkeys(names, self._now_s() + self._ready_within_s))
+        present = (name for name in names if name not in self._former)
+        self._starting.update(dict.fromkeys(present, self._now_s() + self._ready_within_s))
 
     def _actual_starts(self) -> tuple[FaultStart, ...]:
         return tuple(self._triggers.as_started(start, self._started) for start in self._starts)
@@ -339,7 +343,16 @@ class Nemesis(ThreadedAsyncContext):
         self._triggers.cancel()
         with ExitStack() as stack:
             for active in reversed(remaining):
-                stack.callback(active.end)
+                stack.callback(self._end, active)
+
+    def _end(self, active: _PlayingFault) -> None:
+        """End a fault, unless the test has removed its node meanwhile."""
+        if not (isinstance(active.fault, NodeFault) and active.fault.node in self._former):
+            active.end()
+
+    @property
+    def _former(self) -> Collection[str]:
+        return self._cluster.deployment.plan.former
 
     def _inject(self, fault: Fault) -> Callable[[], object]:  # noqa: PLR0911 - one for each way to end
         """Inject a fault, and return the function that ends it."""
@@ -349,14 +362,12 @@ class Nemesis(ThreadedAsyncContext):
             return begin_upgrade(self._node(fault.node), self._new_programs[fault.node])
         if isinstance(fault, SwitchOver):
             return self._switch_over(fault)
-        if isinstance(fault, AddNode):  # A test cannot reserve slots for the joins that a search adds.
-            self._cluster.deployment.admit_temporary_node()
+        if isinstance(fault, AddNode):
+            return self._cluster.members.add_visitor()
         result = self._cluster.perform(fault.call)
         match fault:
             case LosePower(node=""):
                 return partial(self._restart, result)
-            case AddNode():
-                return partial(self._cluster.deployment.remove_node, result)
             case CorruptFiles():  # The call has killed the node, so its files can be corrupted.
                 self._node(fault.node).disk.try_flip_bit(fault.files, fault.seed)
                 return partial(_restart_corrupted, self._node(fault.node))
@@ -403,7 +414,7 @@ class Nemesis(ThreadedAsyncContext):
         for fault in map(self._resolved, self._starts):
             if fault.ends_with_restart():
                 killed.update(fault.affected_nodes([node.name for node in self._cluster.nodes]))
-        for name in sorted(killed):
+        for name in sorted(killed.difference(self._former)):
             self._cluster.waits.wait_until(
                 self._node(name).view, lambda view: bool(view.ready), within_s=self._ready_within_s
             )

@@ -16,7 +16,6 @@ from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.machine.processes import Process
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.interface import Network
-from cutheal.harness.plan.group import Part
 from cutheal.harness.plan.node_spec import NodeSpec
 from cutheal.harness.programs.node_plan import NodePlan
 
@@ -81,6 +80,8 @@ class NodeState:
         self.maintenance_times: set[float] = set()  # of the changes of state that are cutheal's own work
         self.local_plan = plan
         """The configuration with the addresses that apply inside the node's own namespace."""
+        self.part = spec.part
+        """The whole system that it belongs to, with its present members."""
         self.specs = [spec]
         """What the node has run, in order. Each upgrade adds one."""
         self.wipe_times: set[float] = set()  # of the changes of state after which its data was removed
@@ -106,11 +107,6 @@ class NodeState:
     def spec(self) -> NodeSpec:
         """What the node runs now."""
         return self.specs[-1]
-
-    @property
-    def part(self) -> Part | None:
-        """The whole system that it belongs to, if any."""
-        return self.spec.part
 
     @property
     def condition(self) -> ProcessState:

@@ -10,6 +10,7 @@ SCENARIOS_BY_KIND = {
     "a node that returns empty": ("empty_node", "empty_node_in_partition", "empty_node_meets_stale_node"),
     "failovers": ("failover",),
     "concurrent clients": ("concurrent_clients",),
+    "changes of membership": ("replace_node", "grow_and_shrink", "removed_node_returns"),
     "wrong clocks": ("clock_skew",),
     "long faults": ("long_partition",),
     "large backlogs and values": ("far_behind",),

@@ -31,17 +31,20 @@ from cutheal.harness.cluster.replication.judging.failure import explain_broken_n
 from cutheal.harness.cluster.replication.judging.wipes import expecting_refusal
 from cutheal.harness.cluster.replication.preflight import set_up
 from cutheal.harness.cluster.replication.results import CannotGoOn, ReplicationResult, ResultBuilder
+from cutheal.harness.cluster.replication.rounds.own_scenario import OwnScenario
 from cutheal.harness.cluster.replication.rules.contents import Contents
 from cutheal.harness.cluster.replication.rules.keys import Keys
 from cutheal.harness.cluster.replication.rules.stories import LARGE_VALUES, LAST_DELETE
-from cutheal.harness.cluster.replication.scenarios import BY_NAME
+from cutheal.harness.cluster.replication.scenarios import BY_NAME, Scenario, scenario_of
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
 from cutheal.harness.cluster.replication.staging.stage import BACKLOG_KEYS, Stage
+from cutheal.harness.cluster.replication.staging.store_members import StoreMembers
 from cutheal.harness.cluster.replication.steps import run_check
 from cutheal.harness.cluster.replication.store.checked_store import CALL, CheckedStore
 from cutheal.harness.cluster.replication.timing import Timing
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.cluster.waiting.waits import NodeDied
+from cutheal.harness.plan.growth import why_fixed
 from cutheal.harness.programs.protocol import Capability, Capable, Unsupported, require
 from cutheal.harness.programs.replicated_store import FUNCTIONS
 from cutheal.harness.workload.clients import FunctionClient, Functions, Store
@@ -61,7 +64,7 @@ WITHIN_NODE_S = 30.0
 class ReplicationPlan:
     """The arguments of `cluster.check_replication`. Only the benchmark changes the size of the backlog."""
 
-    scenario: str
+    scenario: str | OwnScenario
     store: Store | None
     functions: Functions
     conflicts: str | None = None
@@ -78,33 +81,45 @@ class ReplicationPlan:
     replicas: Sequence[Node | str] = ()
     backlog_keys: int = BACKLOG_KEYS
 
+    @property
+    def name(self) -> str:
+        """The name of the scenario or of the function."""
+        function = getattr(self.scenario, "func", self.scenario)  # It may be a `partial`.
+        return function if isinstance(function, str) else getattr(function, "__name__", "function")
+
 
 def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> ReplicationResult:
     """Run a check. `Cluster.check_replication` documents what it promises and raises."""
     parts.deployment.require(CALL)
-    if plan.scenario not in tuple(BY_NAME):
-        raise ValueError(f"{CALL}: unknown scenario {plan.scenario!r}; expected one of {', '.join(BY_NAME)}")
+    scenario = _scenario_of(plan.scenario)
     if not isinstance(plan.refills, bool | None):
         raise ValueError(f"refills: expected True or False, got {plan.refills!r}")  # noqa: TRY004 - as for durable=
-    points = PointSelection(plan.budget_real_s, plan.part)
-    verdict = ResultBuilder(plan.scenario)
+    verdict = ResultBuilder(plan.name)
     choice = _choose_store(parts, plan)
-    with outside_hosts(), _open(parts, plan, choice, verdict) as check:
-        stage = Stage(check, points, plan.backlog_keys)
-        if reason := _why_not_applicable(stage, plan.scenario):
+    with outside_hosts(), _open(parts, plan, scenario, choice, verdict) as stage:
+        if reason := _why_not_applicable(stage, scenario, plan.scenario):
             verdict.observe(Case.NOT_APPLICABLE, reason)
         else:
-            _run(stage, plan.scenario)
+            _run(stage, scenario)
         # These may also be why the scenario is not applicable, and say how to change that.
         parts.observations.add(Case.DETAIL, *(choice.declared.left_out if choice.declared else ()))
     return verdict.result
 
 
-def _run(stage: Stage, name: str) -> None:
+def _scenario_of(given: object) -> Scenario:
+    if callable(given):
+        return scenario_of(given)
+    if given not in tuple(BY_NAME):
+        expected = f"a function, or one of {', '.join(BY_NAME)}"
+        raise ValueError(f"{CALL}: unknown scenario {given!r}; expected {expected}")
+    return BY_NAME[str(given)]
+
+
+def _run(stage: Stage, scenario: Scenario) -> None:
     """Set up the store, and take it through a scenario that applies to it."""
-    store, scenario = stage.store, BY_NAME[name]
+    store = stage.store
     if scenario.records_disks:
-        require_own_disks(store.parts, f"{CALL}({name!r})")
+        require_own_disks(store.parts, f"{CALL}({stage.verdict.result.scenario!r})")
     if setup := store.choice.functions.get("setup"):
         set_up(stage.check, setup, store.choice.setup_connect)
     try:
@@ -134,10 +149,10 @@ def _choose_store(parts: ClusterParts, plan: ReplicationPlan) -> StoreChoice:
     return choice
 
 
-def _why_not_applicable(stage: Stage, name: str) -> str | None:
+def _why_not_applicable(stage: Stage, scenario: Scenario, name: object) -> str | None:
     """Return why the store's design or the test's arguments rule a scenario out, if they do."""
-    store, scenario, declared = stage.store, BY_NAME[name], stage.store.choice.declared
-    if declared and name in declared.ruled_out:
+    store, declared = stage.store, stage.store.choice.declared
+    if declared and isinstance(name, str) and name in declared.ruled_out:
         return declared.ruled_out[name]
     if scenario.wipes and store.refills is False:
         return "a node cannot return without its data, as refills=False states"
@@ -147,15 +162,26 @@ def _why_not_applicable(stage: Stage, name: str) -> str | None:
         return f"{store.writers[0]} can have no successor, because no other node takes writes"
     if not stage.keys.select((*scenario.stories, LAST_DELETE)):
         return "stories= selects no story that this scenario plays under the store's promises"
-    return stage.leadership.why_no_failover() if scenario.needs_successor else None
+    return stage.leadership.why_no_failover() if scenario.needs_successor else _why_fixed(store, scenario)
+
+
+def _why_fixed(store: CheckedStore, scenario: Scenario) -> str | None:
+    """Return why a store cannot change its members, if a scenario needs that."""
+    reasons = (why_fixed(store.parts.deployment.plan, name) for name in store.names)
+    return next(filter(None, reasons), None) if scenario.changes_members else None
 
 
 @contextmanager
 def _open(
-    parts: ClusterParts, plan: ReplicationPlan, choice: StoreChoice, verdict: ResultBuilder
-) -> Iterator[Check]:
+    parts: ClusterParts,
+    plan: ReplicationPlan,
+    scenario: Scenario,
+    choice: StoreChoice,
+    verdict: ResultBuilder,
+) -> Iterator[Stage]:
     """Create the history and the clients for a block, and pass the verdict to the summary however it ends."""
-    store = _describe_store(parts, plan, choice)
+    points = PointSelection(plan.budget_real_s, plan.part)
+    store = _describe_store(parts, plan, scenario, choice)
     selected = selected_names(plan.stories, store.promises.conflicts)
     timing = Timing(
         usual_for_real_s=_real_s(parts, "for_s", plan.for_s, FOR_NODE_S),
@@ -164,27 +190,31 @@ def _open(
         speed=parts.deployment.speed,
         time_scale=parts.time_scale,
         poll_until=partial(poll_until, parts),
-        progress=Progress(plan.scenario, store.nodes[0].state.on_progress),
+        progress=Progress(plan.name, store.nodes[0].state.on_progress),
     )
-    _require_fit(parts, plan.scenario, store.nodes)
+    _require_fit(parts, plan.name, scenario, store.nodes)
 
     parts.keys.replication_checks += 1
     keys = Keys(parts.keys.replication_checks, selected)
     recording = Recording(parts, EVENTUAL, store.promises, writer_type=LiveHistory)
-    client_type = LargeValueClient if LARGE_VALUES in BY_NAME[plan.scenario].stories else FunctionClient
+    client_type = LargeValueClient if LARGE_VALUES in scenario.stories else FunctionClient
     client_for = choice.factory(parts, plan.no_answer, client_type)
     replicas = Replicas(store.nodes, client_for, recording.writer, in_parallel=_are_our_own(plan, store))
     client = StoreClient(replicas, cast("LiveHistory", recording.writer), keys, timing)
+    check = Check(store, timing, client, verdict, Contents(keys))
+    members = StoreMembers(check, recording)
+    parts.members.watchers.append(members)
     has_raised = True
     try:
         with recording, closing(replicas):
-            yield Check(store, timing, client, verdict, Contents(keys))
+            yield Stage(check, members, points, plan.backlog_keys)
         has_raised = False
     except AssertionError as error:
         # A wait for a node, or a function of the test, names no problem.
         verdict.failure = verdict.failure or str(error).partition("\n")[0]
         raise
     finally:
+        parts.members.watchers.remove(members)
         verdict.result.keys = len(keys.stories)
         parts.observations.extend(verdict.conclude(has_raised=has_raised))
         parts.result_rows.append(verdict.row)
@@ -192,15 +222,17 @@ def _open(
             parts.features[Checks].latest_began = timing.began
 
 
-def _describe_store(parts: ClusterParts, plan: ReplicationPlan, choice: StoreChoice) -> CheckedStore:
+def _describe_store(
+    parts: ClusterParts, plan: ReplicationPlan, scenario: Scenario, choice: StoreChoice
+) -> CheckedStore:
     promises = choice.promises(parts.deployment, plan.conflicts, plan.durable)
-    if BY_NAME[plan.scenario].skews and promises.conflicts == "latest":
+    if scenario.skews and promises.conflicts == "latest":
         promises = replace(promises, conflicts="any")  # With a wrong clock, no store knows which is later.
     return CheckedStore(
         parts=parts,
         choice=choice,
-        nodes=tuple(choice.replicas(parts.deployment)),
-        writers=tuple(dict.fromkeys(node.name for node in choice.nodes)),
+        nodes=choice.replicas(parts.deployment),
+        writers=list(dict.fromkeys(node.name for node in choice.nodes)),
         promises=promises,
         # A system states with `ruled_out` which wipes it does not allow.
         refills=True if choice.declared and plan.refills is None else plan.refills,
@@ -208,7 +240,7 @@ def _describe_store(parts: ClusterParts, plan: ReplicationPlan, choice: StoreCho
     )
 
 
-def _require_fit(parts: ClusterParts, scenario: str, nodes: Sequence[Node]) -> None:
+def _require_fit(parts: ClusterParts, name: str, scenario: Scenario, nodes: Sequence[Node]) -> None:
     """Raise Unsupported unless the nodes of a store can go through a scenario."""
     if len(nodes) < MIN_NODES:
         part = nodes[0].state.part
@@ -217,13 +249,13 @@ def _require_fit(parts: ClusterParts, scenario: str, nodes: Sequence[Node]) -> N
             f"create {type(part.system).__name__ if part else 'the cluster'} with nodes={MIN_NODES}",
             call=CALL,
         )
-    for capability in BY_NAME[scenario].needs:
+    for capability in scenario.needs:
         is_of_cluster = capability is Capability.DIAL_MAP
         programs: list[Capable] = (
             [parts.deployment.plan] if is_of_cluster else [node.program for node in nodes]
         )
         for program in programs:
-            require(program, capability, f"{CALL}({scenario!r})")
+            require(program, capability, f"{CALL}({name!r})")
     if obstacle := why_not_whole(parts, nodes):
         raise Unsupported(f"{obstacle}; call cluster.restore() first", call=CALL)
 
@@ -239,7 +271,7 @@ def _are_our_own(plan: ReplicationPlan, store: CheckedStore) -> bool:
 
 
 def _describe_arguments(plan: ReplicationPlan) -> list[str]:
-    """Return the arguments that are plain values, and that differ from their defaults."""
+    """Return the scenario, and the arguments that are plain values and that differ from their defaults."""
 
     def names(nodes: Sequence[Node | str] | Node) -> list[str] | None:
         return [node.name if isinstance(node, Node) else node for node in as_list(nodes)] or None
@@ -255,7 +287,8 @@ def _describe_arguments(plan: ReplicationPlan) -> list[str]:
         "budget_real_s": plan.budget_real_s,
         "part": None if plan.part == WHOLE else plan.part,
     }
-    return [f"{name}={value!r}".replace("'", '"') for name, value in values.items() if value is not None]
+    keywords = [f"{name}={value!r}".replace("'", '"') for name, value in values.items() if value is not None]
+    return [f'"{plan.name}"' if isinstance(plan.scenario, str) else plan.name, "...", *keywords]
 
 
 def _real_s(parts: ClusterParts, name: str, scaled_s: float | None, default_node_s: float) -> float:

@@ -19,8 +19,10 @@ from cutheal.harness.cluster.replication.rounds import (
     failover,
     far_behind,
     long_partition,
+    membership,
 )
 from cutheal.harness.cluster.replication.rounds.crash_points import crash_points
+from cutheal.harness.cluster.replication.rounds.own_scenario import OwnScenario, run_function
 from cutheal.harness.cluster.replication.rounds.unusual_data import UNUSUAL_STORIES, unusual_data
 from cutheal.harness.cluster.replication.rules.stories import (
     BULK_STORIES,
@@ -41,6 +43,9 @@ from cutheal.harness.programs.protocol import Capability
 from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+ATTEMPTS = (0, 1, 2)
+"""A round that misses its moment is played again, each time with more patience."""
 
 REFILL_KEYS = 120
 """An empty node has so many further keys to fetch, which may take it several requests."""
@@ -274,7 +279,7 @@ def _everything_deleted(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     stage.play_without_fault(first, a, b)
     stage.settle()
     with stage.during(stage.separate(a), Event.CUT_OFF_FROM_DELETES.of(a)):
-        stage.delete_all(b)
+        stage.delete(stage.keys.without_bulk(), b)
 
 
 class Scenario(NamedTuple):
@@ -292,6 +297,8 @@ class Scenario(NamedTuple):
         needs_replies: Whether it is pointless unless the nodes reply on the connections of their peers.
         skews: Whether a clock is wrong, so that no store can tell which of two changes is the later.
         records_disks: Whether it restarts the nodes from crash points, which takes `disk=True`.
+        changes_members: Whether it is pointless unless nodes can join and leave.
+        attempts: Those of `ATTEMPTS` that it gets. One that cannot be repeated gets the last at once.
     """
 
     run: Round | tuple[Round, ...]
@@ -304,11 +311,25 @@ class Scenario(NamedTuple):
     needs_replies: bool = False
     skews: bool = False
     records_disks: bool = False
+    changes_members: bool = False
+    attempts: tuple[int, ...] = ATTEMPTS
 
 
 _CUTS = (Capability.DIAL_MAP,)
 RESTARTS = (Capability.KILL, Capability.RESTART)
 _CRASH_STORIES = (*BULK_STORIES, MANY_CHANGES, LEADER_DELETE)
+
+_RUN_STORIES = STORIES + STREAM_STORIES + BULK_STORIES
+
+
+def _with_members(*rounds: Round, needs: tuple[Capability, ...] = RESTARTS) -> Scenario:
+    return Scenario(rounds, needs, _RUN_STORIES, changes_members=True, attempts=ATTEMPTS[-1:])
+
+
+def scenario_of(function: OwnScenario) -> Scenario:
+    """Return the scenario for a function of the test."""
+    return Scenario((partial(run_function, function),), (), _RUN_STORIES, attempts=ATTEMPTS[-1:])
+
 
 _QUICK_BY_NAME = {
     "no_fault": Scenario(_no_fault, ()),
@@ -336,6 +357,9 @@ _QUICK_BY_NAME = {
         concurrent_clients.ROUNDS, _CUTS + RESTARTS, TWO_NODE_RACES + ONE_NODE_RACES + STREAM_STORIES
     ),
     "crash_in_catch_up": Scenario(crash_in_catch_up.ROUNDS, _CUTS + RESTARTS, BULK_STORIES),
+    "replace_node": _with_members(*membership.REPLACEMENTS),
+    "grow_and_shrink": _with_members(membership.grow_and_shrink),
+    "removed_node_returns": _with_members(membership.removed_node_returns, needs=(*_CUTS, Capability.PAUSE)),
     "clock_skew": Scenario(
         clock_skew.ROUNDS, (*_CUTS, *RESTARTS, Capability.PAUSE), SKEW_STORIES, skews=True
     ),
@@ -344,9 +368,15 @@ _QUICK_BY_NAME = {
 _SLOW_BY_NAME = {
     "long_partition": Scenario(long_partition.ROUNDS, _CUTS + RESTARTS, LONG_CUT_STORIES, deposes=True),
     "far_behind": Scenario(far_behind.ROUNDS, _CUTS + RESTARTS, BULK_STORIES + LOAD_STORIES),
-    "crash_points": Scenario((crash_points,), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True),
+    "crash_points": Scenario(
+        (crash_points,), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True, attempts=ATTEMPTS[:1]
+    ),
     "power_loss": Scenario(
-        (partial(crash_points, power_loss=True),), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True
+        (partial(crash_points, power_loss=True),),
+        _CUTS + RESTARTS,
+        _CRASH_STORIES,
+        records_disks=True,
+        attempts=ATTEMPTS[:1],
     ),
 }
 

@@ -19,15 +19,12 @@ from cutheal.harness.cluster.replication.judging.moments import Event
 from cutheal.harness.cluster.replication.preflight import try_functions
 from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import LAST_DELETE
-from cutheal.harness.cluster.replication.scenarios import BY_NAME, RESTARTS, Scenario
+from cutheal.harness.cluster.replication.scenarios import ATTEMPTS, BY_NAME, RESTARTS, Scenario
 from cutheal.harness.cluster.replication.staging.stage import Round, Stage
 from cutheal.harness.cluster.replication.store.data_files import has_data_files
 from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
-
-ATTEMPTS = 3
-"""A round that misses its moment is played so many times at most."""
 
 QUIET_FACTOR = 4
 """If no cut has met any traffic, one more round lasts so many times `for_s`."""
@@ -122,15 +119,15 @@ def _look_for_traffic(stage: Stage, scenario: Scenario, run: Round) -> None:
     account_for_cuts(stage.verdict, [stage.cuts])
 
 
-def _until_reached(stage: Stage, play: Callable[[], None], attempts: int = ATTEMPTS) -> None:
+def _until_reached(stage: Stage, play: Callable[[], None], attempts: Sequence[int] = ATTEMPTS) -> None:
     """Play a round, and again with more patience if it has missed its moment. Only the last miss counts."""
     observed = stage.verdict.observed
     earlier = set(observed)
-    for attempt in range(attempts):
+    for attempt in attempts:
         stage.timing.retry.attempt = attempt
         play()
         misses = [text for text in observed.keys() - earlier if observed[text].case is Case.MISSED_ROUND]
-        if not misses or attempt == attempts - 1:
+        if not misses or attempt == attempts[-1]:
             break
         for text in misses:
             del observed[text]
@@ -172,8 +169,7 @@ def _play_short_rounds(stage: Stage, scenario: Scenario, rounds: Sequence[Round]
     for number, run in enumerate(rounds):
         stage.await_writers()  # A leader may just be taking over.
         for turn in _turns(stage, number) if scenario.deposes else [None]:
-            # The round with crash points takes minutes, and repeats only its load.
-            _until_reached(stage, partial(play, run, turn), 1 if scenario.records_disks else ATTEMPTS)
+            _until_reached(stage, partial(play, run, turn), scenario.attempts)
     await_recovery(stage.check)
     account_for_cuts(stage.verdict, [stage.cuts])
 

@@ -29,7 +29,7 @@ class Formation:
     def __init__(self, roster: Roster, leaders: LeaderFinder, part: Part) -> None:
         self._leaders = leaders
         self._no_answer = roster.plan.no_answer
-        self.part = part
+        self.part = roster.present(part)
         self.nodes = roster.nodes_of(part)
 
     def advance(self) -> Node:

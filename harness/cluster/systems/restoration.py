@@ -10,7 +10,7 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 
 def start_all(cluster: ClusterParts, part: Part | None) -> None:
     """Start the nodes of a system, or those outside of any. They may need each other to get ready."""
-    for node in (node for node in cluster.nodes if node.state.part is part):
+    for node in (node for node in cluster.nodes if node.state.part == part):
         if node.condition is ProcessState.PAUSED:
             node.resume()
         elif node.condition.is_fault:

@@ -32,8 +32,12 @@ class RunningSystem:
         self, cluster: ClusterParts, part: Part, check: Callable[..., "lazy_types.CheckedWorkload"]
     ) -> None:
         self._cluster = cluster
-        self._part = part
+        self._first_part = part
         self._check = check
+
+    @property
+    def _part(self) -> Part:
+        return self._cluster.deployment.present(self._first_part)
 
     def __repr__(self) -> str:
         return f"<{self._part} {self.nodes}>"

@@ -10,7 +10,7 @@ from itertools import count, permutations
 from threading import RLock
 from time import monotonic
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cutheal.harness.faults.active import ActiveCut, Explain, no_explanation
 from cutheal.harness.faults.cut import STREAM_KINDS, Cut, CutKind
@@ -139,6 +139,15 @@ class SwitchFaults:
             self.may_still_arrive = True
             fault.active_since = monotonic()
             return fault
+
+    def share_side(self, new: str, model: str) -> None:
+        """Put a node that has not been started on the side of another, in each active cut."""
+        with self._lock:
+            for fault, state in self._faults.items():
+                fault._share_side(new, model)  # noqa: SLF001 - it is not meant for tests
+                added = [rule for rule in self._rules_of(fault) if new in (rule.source, rule.target)]
+                self._faults[fault] = structs.replace(state, rules=(*state.rules, *added))
+            self._send_rules()
 
     def _heal_requests(self, fault: ActiveCut) -> None:
         __tracebackhide__ = True

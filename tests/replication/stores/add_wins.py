@@ -17,7 +17,7 @@ class AddWins(Replica):
         """The operations of each origin, in order."""
         self.writes = defaultdict(dict)
         self.removed = set()
-        self.peer_vectors = {peer: {} for peer in self.links}
+        self.peer_vectors = defaultdict(dict)
 
     def apply(self, operation):
         self.logs[operation["origin"]].append(operation)

@@ -1,6 +1,7 @@
 """The change with the highest timestamp wins. Each node pulls the other nodes' feeds of changes, in pages."""
 
 import time
+from collections import defaultdict
 
 from tests.replication.stores.replica import Replica, first_batch
 
@@ -41,7 +42,7 @@ class LastWriterWins(Timestamped):
     def __init__(self, node):
         super().__init__(node)
         self.feed = []
-        self.cursors = {peer: {"identity": None, "position": 0} for peer in self.links}
+        self.cursors = defaultdict(lambda: {"identity": None, "position": 0})
 
     def apply(self, entry):
         super().apply(entry)

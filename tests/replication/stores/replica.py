@@ -45,6 +45,7 @@ class Replica:
     def __init__(self, node):
         self.name = node.name
         self.links = dict(node.links)
+        self.former = set()
         self.lock = threading.RLock()
         self.directory = Path(node.data_dir)
         identity_path = self.directory / "identity"
@@ -72,8 +73,21 @@ class Replica:
     def sync_forever(self, peer):
         while True:
             self.wait_for_next_sync()
+            if peer in self.former:
+                return
             with suppress(Unavailable):
                 self.sync(peer)
+
+    def on_link(self, peer, address):
+        if peer not in self.links:
+            self.links = {**self.links, peer: address}
+            threading.Thread(target=self.sync_forever, args=(peer,), daemon=True).start()
+
+    def on_unlink(self, peer):
+        self.former.add(peer)
+
+    def on_members(self):
+        return sorted({self.name, *self.links} - self.former)
 
     def wait_for_next_sync(self):
         threading.Event().wait(SYNC_INTERVAL_S)

@@ -91,15 +91,19 @@ def _times_out(client: StoreClient, change: Change) -> bool:
 
 @contextmanager
 def streaming(
-    store: CheckedStore, client: StoreClient, verdict: ResultBuilder, prepared: Sequence[str]
+    store: CheckedStore,
+    client: StoreClient,
+    verdict: ResultBuilder,
+    prepared: Sequence[str],
+    stories_per_fault: int = STREAMED_STORIES_PER_FAULT,
 ) -> Iterator[None]:
     """Play stories on every writer during a block, in which the test's thread injects and heals faults.
 
     Each writer has one client. That alternates between its share of the prepared keys and new keys, and goes
     on with new keys alone.
     """
-    writers = store.writers
-    pause_real_s = client.timing.for_real_s / STREAMED_STORIES_PER_FAULT * len(writers)
+    writers = list(store.writers)
+    pause_real_s = client.timing.for_real_s / stories_per_fault * len(writers)
 
     def stream(number: int, own: StoreClient) -> None:
         player = Player(store, own, verdict)

@@ -153,7 +153,7 @@ def _failure(check: Check, problem: str, lines: list[str], keys: Sequence[str]) 
         )
     failing = (check.client.keys.stories[key] for key in keys)
     if stories := check.client.keys.select(story for story in failing if story not in LOAD_STORIES):
-        arguments = [f'"{scenario}"', "...", *check.store.arguments, f'stories=["{stories[0].name}"]']
+        arguments = [*check.store.arguments, f'stories=["{stories[0].name}"]']
         lines += ["  To play only one failing story:", f"    cluster.{CALL}({', '.join(arguments)})"]
     return with_facts(AssertionError("\n".join(lines)), headline=lines[0], key=next(iter(keys), None))
 

@@ -61,6 +61,17 @@ class Event(Enum):
     LARGE_VALUES_CUT = "after short cuts had hit {} while large values were on their way"
     FAR_BEHIND = "after {} had missed {}"
 
+    # Changes of membership
+    REPLACED = "after {} had been lost for good, and replaced by {}"
+    JOINED = "after {} had joined"
+    RESTARTED_AFTER_JOIN = "after {} had joined, and all nodes had restarted"
+    LEFT = "after {} had left"
+    REMOVED_RETURNED = "after the removed {} had returned with its old data"
+
+    # A function of the test
+    IN_FUNCTION = "during {}()"
+    AFTER_FUNCTION = "after {}()"
+
     # A crash point, which describes itself
     CRASHED = "after a crash {}"
     POWER_LOST = "after a power loss {}"

@@ -45,6 +45,10 @@ def await_return(check: Check, restarted: Sequence[Node]) -> None:
     await_started(check, restarted)
     parts = check.store.parts
     for part in parts.deployment.systems.values():
+        if any(
+            not node.is_running and node not in check.store.nodes for node in parts.deployment.nodes_of(part)
+        ):
+            continue  # The test has left that node down, so the system cannot be formed.
         name, formation = f"{part} to form", Formation(parts.deployment, parts.leaders, part)
         if delay := _try_within_limit(check, name, formation.advance):
             _wait_on(check, partial(parts.waits.wait_formed, part), delay)

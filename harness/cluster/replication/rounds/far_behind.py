@@ -1,7 +1,6 @@
 """The rounds of the scenario `far_behind`, in which the node `c` has much to catch up on."""
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 from itertools import cycle
 
 from cutheal.execution.clock import monotonic
@@ -15,10 +14,9 @@ from cutheal.harness.cluster.replication.judging.rejoin import await_started
 from cutheal.harness.cluster.replication.judging.slow_catch_up import await_catch_up
 from cutheal.harness.cluster.replication.rules.keys import Change, Keys
 from cutheal.harness.cluster.replication.rules.stories import LARGE_VALUES, MANY_CHANGES
+from cutheal.harness.cluster.replication.staging.housekeeping import do_housekeeping
 from cutheal.harness.cluster.replication.staging.stage import REPLICATION_ATTEMPT, Round, Stage
-from cutheal.harness.programs.wrapped_errors import is_error_of
-from cutheal.outcomes.verdicts import Case
-from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt, join_words
+from cutheal.output.excerpt import join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -90,7 +88,7 @@ def long_absence(stage: Stage, a: Node, b: Node, c: Node) -> None:
             missed = _send_backlog(stage, writer, small_keys, large_keys)
             if stage.leadership.has_shards:
                 missed = f"its share of {missed}"
-            _do_housekeeping(stage)
+            do_housekeeping(stage)
             stage.course.moment = Event.FAR_BEHIND.of(c, missed)
             for keys in late_keys:
                 changes = load.small_changes(stage.client, writer, keys)
@@ -144,32 +142,6 @@ def _send_backlog(stage: Stage, writer: Node, small_keys: load.LoadKeys, large_k
     problem = "the backlog may have been too small to outgrow a log"
     load.note_if_too_small(stage.verdict, large, problem, f"values of {size_kb} KB")
     return f"{description} and {large.acknowledged * size_kb / KB_BYTES:.1f} MB"
-
-
-def _do_housekeeping(stage: Stage) -> None:
-    """Let each running node do at once what it would do after some time anyway, if its system says how."""
-    declared = stage.store.choice.declared
-    if not (declared and declared.housekeeping):
-        return
-    housekeeping, errors = declared.housekeeping, []
-
-    def is_done_on(node: Node) -> bool:
-        try:
-            stage.client.replicas.guarded(f"housekeeping on {node.name}", partial(housekeeping, node))
-        except Exception as error:
-            if not is_error_of(error, node.program.no_answer):
-                raise
-            errors.append(f"{node.name}: {error}")
-            return False
-        return True
-
-    for node in (node for node in stage.nodes if node.is_running):
-        if not stage.timing.poll(f"the housekeeping of {node.name}", partial(is_done_on, node)):
-            stage.verdict.observe(
-                Case.MISSED_ROUND,
-                "the housekeeping failed, so the log may not have been shortened; look into its error",
-                excerpt(errors[-1], LINE_CHARS_MAX),
-            )
 
 
 ROUNDS: tuple[Round, ...] = (large_values_in_short_cuts, long_absence)

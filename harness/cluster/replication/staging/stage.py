@@ -23,6 +23,7 @@ from cutheal.harness.cluster.replication.judging.moments import Moment
 from cutheal.harness.cluster.replication.judging.wipes import WipeAudit
 from cutheal.harness.cluster.replication.rules.keys import Change
 from cutheal.harness.cluster.replication.rules.stories import BULK_FILLER, BULK_STORIES, STORIES, Story
+from cutheal.harness.cluster.replication.staging.store_members import StoreMembers
 from cutheal.harness.cluster.replication.store.leadership import Leadership
 from cutheal.harness.cluster.replication.timing import POLL_REAL_S
 from cutheal.harness.faults.active import ActiveCut
@@ -55,8 +56,11 @@ Round = Callable[["Stage", Node, Node, Node], None]
 class Stage:
     """Injects faults into a store, and plays stories on it. A *batch* is a list of keys with stories."""
 
-    def __init__(self, check: Check, points: PointSelection, backlog_keys: int = BACKLOG_KEYS) -> None:
+    def __init__(
+        self, check: Check, members: StoreMembers, points: PointSelection, backlog_keys: int
+    ) -> None:
         self.check = check
+        self.members = members
         self.store, self.timing, self.client = check.store, check.timing, check.client
         self.verdict, self.course, self.keys = check.verdict, check.course, check.client.keys
         self.points = points
@@ -74,7 +78,7 @@ class Stage:
         """All cuts so far, including those that have been healed."""
         self.large_sizes_kb: Sequence[int] = ()
         """The sizes of large values that the store accepts. The first round of `far_behind` finds them."""
-        self._accepting: Sequence[str] = self.store.writers
+        self._accepting: Sequence[str] = list(self.store.writers)
         """The nodes that accepted a write in the last `await_writers`, which precedes every round."""
         self._round_start = 0
         """The number of operations before the current short round."""
@@ -164,10 +168,15 @@ class Stage:
         """Read keys as a client does. That proves what a node has, and may cause a repair."""
         self.client.replicas.read(batch, [node.name for node in nodes])
 
-    def delete_all(self, node: Node) -> None:
-        """Delete all keys of the check."""
-        for key in self.keys.without_bulk():
+    def delete(self, keys: Iterable[str], node: Node) -> None:
+        """Delete keys through a node, or through another if that takes no writes."""
+        for key in keys:
             self._player.sender.send(node.name, key, [None])
+
+    def begin_phase(self) -> None:
+        """Give all nodes a new chance and a new connection, because the test may have restarted any."""
+        self.client.disconnect(self.store.names)
+        self._player.begin_phase()
 
     def await_writers(self) -> list[str]:
         """Wait until the nodes accept writes as they did in the preflight, and return those that do."""

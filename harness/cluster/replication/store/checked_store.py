@@ -19,17 +19,17 @@ class CheckedStore:
     Args:
         parts: The cluster.
         choice: How the store is reached, and what its system declares about it.
-        nodes: The nodes that hold its data.
+        nodes: The nodes that hold its data. `StoreMembers` keeps them and the writers up to date.
         writers: The names of those that are sent writes. There is at least one.
         promises: What the store promises.
         refills: Whether a node can return without its data, or None if nothing states that.
-        arguments: The test's arguments other than the store, as source code.
+        arguments: The test's arguments as source code, with "..." for the store.
     """
 
     parts: ClusterParts
     choice: StoreChoice
-    nodes: Sequence[Node]
-    writers: Sequence[str]
+    nodes: list[Node]
+    writers: list[str]
     promises: Promises
     refills: bool | None
     arguments: Sequence[str]
