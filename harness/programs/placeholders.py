@@ -71,6 +71,17 @@ class AddressList(tuple[Address, ...]):
         return ",".join(self)
 
 
+class Links(dict[str, Address]):
+    """The value of `{links}`, which is "s2=ADDRESS,s3=ADDRESS". An index may also name a removed node."""
+
+    def __init__(self, plan: NodePlan) -> None:
+        super().__init__({**plan.former_links, **plan.links})
+        self._present = plan.links
+
+    def __str__(self) -> str:
+        return ",".join(f"{name}={address}" for name, address in self._present.items())
+
+
 def find(template: str) -> list[str]:
     """Return the placeholders of a template without their braces, such as `links[s2].port`.
 
@@ -170,7 +181,7 @@ def _unknown_placeholder(placeholder: str, template: str) -> ProgramError:
 
 def _values(plan: NodePlan) -> Mapping[str, object]:
     return {name: getattr(plan, name) for name in PLAN_ATTRIBUTES} | {
-        "links": {**plan.former_links, **plan.links},
+        "links": Links(plan),
         "url": plan.urls,
         "primary_url": plan.primary_urls,
         "primary_address": plan.primary_addresses,
