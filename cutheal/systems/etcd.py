@@ -1,8 +1,8 @@
 """etcd."""
 
 import json
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -21,6 +21,7 @@ from cutheal import (
 )
 from cutheal.systems.admin.errors import NO_ANSWER, ServerError
 from cutheal.systems.admin.etcd_gateway import EtcdGateway, demands_login, encode
+from cutheal.systems.members import peers_of
 from cutheal.systems.ready_made import (
     OWN_NAME,
     Functions,
@@ -28,6 +29,7 @@ from cutheal.systems.ready_made import (
     free_port,
     host_of,
     majority_problem,
+    require_majority_for_removal,
 )
 from cutheal.systems.settings import (
     all_problems,
@@ -70,9 +72,12 @@ NO_SNAPSHOTS = (
 
 START = """#!/bin/sh
 [ -e rejoin ] && state=existing || state=new
-[ ! -s rejoin ] || set -- "$@" --initial-cluster="$(cat rejoin)"  # The cluster may have lost members.
+[ ! -s members ] || set -- "$@" --initial-cluster="$(cat members)"  # They may have changed.
 exec "$@" --initial-cluster-state=$state
 """
+
+ADDS_WITH_MAJORITY_SINCE = {(3, 5): (3, 5, 30), (3, 6): (3, 6, 11)}
+"""Earlier releases of each series add a member only while all others are connected."""
 
 NO_LOGIN = "etcd's authentication is on, and cutheal has no login"
 
@@ -170,7 +175,7 @@ class Etcd(ReadyMade):
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
         with _PassingLoginRefusal():
             return majority_problem("etcd members", _voters(old), others)
-        return majority_problem("etcd members", self._names(old.name.rpartition("etcd")[0], "etcd"), others)
+        return majority_problem("etcd members", [old.name, *peers_of(old.plan)], others)
 
     def wipe_problem(self, node: Node, others: Sequence[Node]) -> str | None:
         """Return why `after_wipe` could never succeed. The node still has its data."""
@@ -189,6 +194,11 @@ class Etcd(ReadyMade):
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         """Replace the member, as etcd's manual demands. Its old identity has promised to keep its log."""
         if not others:
+            hosts = {node.name: node.host} | {
+                name: node.plan.links[name].host for name in peers_of(node.plan)
+            }
+            entries = (f"{name}=http://{host}:{PEER_PORT}" for name, host in hosts.items())
+            (node.data_dir / "members").write_text(",".join(entries))
             return
         informant, peer_urls = _informant(others), _peer_urls(node)
         own = [member for member in _members(informant) if member["peerURLs"] == peer_urls]
@@ -196,19 +206,41 @@ class Etcd(ReadyMade):
             informant.api.rpc("cluster/member/remove", ID=own.pop()["ID"])
         if not own:
             informant.api.rpc("cluster/member/add", peerURLs=peer_urls)
-        members = _members(informant)
-        # The new member refuses to start if the one that it asks has an older list. A read cannot wait for
-        # that list, because a cluster of one has no quorum from now until the new member runs.
-        for other in others:
-            is_member = any(member["peerURLs"] == _peer_urls(other) for member in members)
-            if is_member and _ids(_members(other)) != _ids(members):
-                raise ServerError(f"{other.name} does not know the new member yet")
-        entries = [
-            f"{node.name if member['peerURLs'] == peer_urls else member.get('name') or member['ID']}={url}"
-            for member in members
-            for url in member["peerURLs"]
-        ]
-        (node.data_dir / "rejoin").write_text(",".join(entries))
+        _prepare_first_start(node, informant, others)
+
+    def join(self, node: Node, others: Sequence[Node]) -> Iterator[None]:
+        """Add a learner, which does not count for the quorum, and promote it when it has caught up."""
+        informant = _informant(others)
+        with _needing_no_login():
+            if not _entry_of(node, informant):
+                self._require_all_running(_voters(informant), others)
+                informant.api.rpc("cluster/member/add", peerURLs=_peer_urls(node), isLearner=True)
+            if not (node.data_dir / "rejoin").exists():
+                _prepare_first_start(node, informant, others)
+            yield
+            if not (entry := _entry_of(node, informant)):
+                raise ServerError(f"{informant.name} does not list {node.name} yet")
+            if entry.get("isLearner"):
+                informant.api.rpc("cluster/member/promote", ID=entry["ID"])
+
+    def _require_all_running(self, voters: Sequence[str], running: Sequence[Node]) -> None:
+        version = self.installation().version
+        is_lenient = version >= ADDS_WITH_MAJORITY_SINCE.get((version[0], version[1]), (3, 7))
+        away = sorted({*voters} - {node.name for node in running} - {""})
+        if away and not is_lenient and not is_off(self._setting("strict-reconfig-check")):
+            raise Unsupported(f"etcd adds no member while {away[0]} is away; restart or remove that first")
+
+    def leave(self, node: Node, others: Sequence[Node]) -> None:
+        """Remove the member while it still counts for the quorum. It then exits by itself."""
+        informant = _informant(others)
+        with _needing_no_login():
+            if not (entry := _entry_of(node, informant)):
+                return
+            require_majority_for_removal("etcd members", _voters(informant), node, others)
+            if node.is_running and not informant.api.is_leader():
+                self.hand_over(node, others, None)
+                raise ServerError("no other member leads yet")
+            informant.api.rpc("cluster/member/remove", ID=entry["ID"])
 
     def clients(self) -> Clients:
         register: Functions = {
@@ -279,6 +311,37 @@ def _refusing_without_login(functions: Functions) -> Functions:
     return {name: partial(call, function) for name, function in functions.items()}
 
 
+@contextmanager
+def _needing_no_login() -> Iterator[None]:
+    """End a change of membership if etcd demands a login. Otherwise it would be tried again."""
+    try:
+        yield
+    except ApiError as error:
+        if demands_login(error):
+            raise Unsupported(f"{NO_LOGIN} to change the members; disable it first") from None
+        raise
+
+
+def _prepare_first_start(node: Node, informant: Node, others: Sequence[Node]) -> None:
+    """Give a member that has just been added the list of members, once the others have that too."""
+    members, peer_urls = _members(informant), _peer_urls(node)
+    if not any(member["peerURLs"] == peer_urls for member in members):
+        raise ServerError(f"{informant.name} does not know the new member yet")
+    # The new member refuses to start if the one that it asks has an older list. A read cannot wait for
+    # that list, because a cluster of one has no quorum from the addition of a voter until that runs.
+    for other in others:
+        is_member = any(member["peerURLs"] == _peer_urls(other) for member in members)
+        if is_member and _ids(_members(other)) != _ids(members):
+            raise ServerError(f"{other.name} does not know the new member yet")
+    entries = [
+        f"{node.name if member['peerURLs'] == peer_urls else member.get('name') or member['ID']}={url}"
+        for member in members
+        for url in member["peerURLs"]
+    ]
+    (node.data_dir / "members").write_text(",".join(entries))
+    (node.data_dir / "rejoin").touch()
+
+
 def _informant(nodes: Sequence[Node]) -> Node:
     """Return the leader, or else the first node. A follower may be cut off, or have an older list."""
     for node in nodes:
@@ -291,6 +354,10 @@ def _informant(nodes: Sequence[Node]) -> Node:
 def _members(node: Node) -> list[dict[str, Any]]:
     """Return a member's own list of the members, for which it needs no quorum."""
     return list(node.api.rpc("cluster/member/list")["members"])
+
+
+def _entry_of(node: Node, informant: Node) -> dict[str, Any] | None:
+    return next((member for member in _members(informant) if member["peerURLs"] == _peer_urls(node)), None)
 
 
 def _voters(node: Node) -> list[str]:

@@ -308,3 +308,12 @@ def majority_problem(group: str, voters: Collection[str], others: Sequence[Node]
         f"{len(left)} of the {len(voters)} {group} would be left, which is no majority; "
         f"{BRING_BACK}, or use more of them"
     )
+
+
+def require_majority_for_removal(
+    group: str, voters: Collection[str], node: Node, others: Sequence[Node]
+) -> None:
+    """Raise Unsupported unless a majority of the named voters runs before and after a removal."""
+    before = majority_problem(group, voters, [node, *others] if node.is_running else others)
+    if problem := before or majority_problem(group, [name for name in voters if name != node.name], others):
+        raise Unsupported(f"{node.name} cannot be removed: {problem}")

@@ -133,11 +133,10 @@ def test_an_upgrade_that_does_not_fit_is_refused_before_a_node_stops(two_systems
 
 
 @pytest.mark.cluster(program=Etcd(nodes=1))
-def test_a_single_node_works_but_cannot_fail_over_or_grow(cluster):
+def test_a_single_node_works_but_cannot_fail_over(cluster):
     assert cluster.leader() is cluster["etcd1"]
-    for call in (cluster.fail_over, cluster.add_node):
-        with pytest.raises(Unsupported):
-            call()
+    with pytest.raises(Unsupported):
+        cluster.fail_over()
     assert cluster["etcd1"].is_running
 
 
