@@ -1,6 +1,6 @@
 """`EitherMode`: a system that runs with or without network namespaces, from one description."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -21,15 +21,9 @@ class EitherMode(ReadyMade):
 
     _needs_netns = False
 
-    def _command(
-        self, names: Sequence[str], argv: Callable[[Mapping[str, str]], list[str]], **options: Any
-    ) -> Command:
-        """Return the command of these nodes. `argv` gets the host at which one reaches each of the others."""
-        argv_of = {
-            name: argv({other: f"{{links[{other}].host}}" for other in names if other != name})
-            for name in names
-        }
-        return Command(argv_of[names[0]], argv_of, netns=self._uses_namespaces, **options)
+    def _command(self, arguments: Sequence[str], **options: Any) -> Command:
+        """Return the command that runs the file `start`, which has to begin with `READ_PEERS`."""
+        return Command(["./start", "{links}", *arguments], netns=self._uses_namespaces, **options)
 
     @property
     def _uses_namespaces(self) -> bool:

@@ -24,6 +24,7 @@ from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import MariaDbCli
 from cutheal.systems.either_mode import SOCKET_DIRECTORY, route
+from cutheal.systems.members import count_replicas, present_peers
 from cutheal.systems.mysql_dialects import (
     CRASH_SAFE_LOGS,
     MARIADB,
@@ -34,7 +35,7 @@ from cutheal.systems.mysql_dialects import (
     account_statements,
 )
 from cutheal.systems.mysql_server import LIST_TIME_ZONES, PROBE, MySqlServer, schema_settings, time_zone_tool
-from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes, set_primary
+from cutheal.systems.operated import READ_PRIMARY, Operated, set_primary
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, Functions, free_port
 from cutheal.systems.settings import as_count, as_lines, is_on
 from cutheal.systems.software import Installation, client_library
@@ -164,8 +165,7 @@ class MySQL(MySqlServer, Operated):
             settings["loose-innodb_buffer_pool_size_max"] = self._setting("innodb_buffer_pool_size", "128M")
         client = found.tool(dialect.client)
         command = self._command(
-            names,
-            lambda peers: ["./start", as_routes(peers), str(found.server), client],
+            [str(found.server), client],
             files={
                 "start": START,
                 "my.cnf": f"[mysqld]\n{as_lines(settings)}",
@@ -234,15 +234,15 @@ class MySQL(MySqlServer, Operated):
 
         def connect(node: NodePlan) -> Any:
             connection = open_at(host=node.host, port=node.port)
-            connection.peers = [node.doors[name][""] for name in node.links if _is_member(node, name)]
+            connection.node_plan = node
             return connection
 
         def add(connection: Any, key: str, value: int) -> None:
             SQL["set"]["add"](connection, key, value)
-            if _fetch(connection, STREAMING_REPLICAS) < self.nodes - 1:
+            if _fetch(connection, STREAMING_REPLICAS) < count_replicas(connection, self.nodes - 1):
                 raise Unreplicated
             committed = _fetch(connection, dialect.executed)
-            for peer in connection.peers:
+            for peer in present_peers(connection.node_plan):
                 # In the caller's context, the history would say that the replica has taken the write.
                 with Context().run(open_at, host=peer.host, port=peer.port) as replica:
                     if _fetch(replica, dialect.wait_for_gtids, committed) != 0:
@@ -286,6 +286,11 @@ class MySQL(MySqlServer, Operated):
             if timeout_ms is None or timeout_ms > SEMISYNC_DEFAULT_TIMEOUT_MS:  # It may have a suffix.
                 return switch
         return None
+
+    def _missing_replicas(self, replicas: int) -> str | None:
+        if replicas or not self._primary_switch:
+            return None
+        return f"with {self._primary_switch}, a commit waits for a replica, and none would be left; add one"
 
     def _switch_semisync(self, node: Node, state: str) -> None:
         if self._primary_switch:
@@ -356,10 +361,6 @@ class MySQL(MySqlServer, Operated):
             # Its commits wait for a replica that has left it. To release them would acknowledge them.
             set_primary(node, primary)
             node.restart()
-
-
-def _is_member(node: NodePlan, name: str) -> bool:
-    return node.doors.get(name, {}).get("") in node.members
 
 
 def _needs_new_copy(node: Node) -> bool:

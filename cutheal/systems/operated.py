@@ -1,19 +1,23 @@
 """`Operated`: a primary and its replicas, which hold no election, so that cutheal is their operator."""
 
 from abc import abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from cutheal import HostPort, Node
+from cutheal import HostPort, Node, Unsupported
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.either_mode import EitherMode
+from cutheal.systems.members import READ_PEERS, oldest_member, peers_of
 from cutheal.systems.ready_made import BRING_BACK
 
-READ_PRIMARY = """[ -s primary ] || echo "$FIRST" > primary
-primary=$(echo "$1" | sed -n "s/.* $(cat primary)=\\([^ ]*\\).*/\\1/p"); shift"""
-"""Lines of a start script. They take `as_routes` from its arguments, and find the host to follow, if any.
+READ_PRIMARY = f"""{READ_PEERS}
+[ -s primary ] || echo "$FIRST" > primary
+primary=$(echo "$peers" | sed -n "s/^$(cat primary) //p")
+[ "$primary" ] || [ "$(cat primary)" = {{name}} ] || primary=$(echo "$peers" | sed -n '1s/.* //p')"""
+"""Lines of a start script. They take `{links}` from its arguments, and find the host to follow, if any.
 
-The file has the primary's name, so that a node keeps its role.
+The file has the primary's name, so that a node keeps its role. If that node was removed while this one was
+down, this one stays a replica, of any peer, until `form` corrects it.
 """
 
 
@@ -46,6 +50,10 @@ class Operated(EitherMode):
     def _depose(self, node: Node, primary: Node) -> None:
         """Make a server, which may be down and may have writes that the primary lacks, its replica."""
 
+    @abstractmethod
+    def _missing_replicas(self, replicas: int) -> str | None:
+        """Return why a primary with this many replicas would complete no write, if it would not."""
+
     def url(self, addresses: Sequence[HostPort]) -> str:
         return str(self.primary_url(addresses[0]))
 
@@ -75,8 +83,29 @@ class Operated(EitherMode):
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         if others and _primary_of(others[0]) == node.name:
             self._lead(others)
-        if others:
-            (node.data_dir / "primary").write_text(_primary_of(others[0]))
+        (node.data_dir / "primary").write_text(_primary_of(others[0]) if others else oldest_member(node.plan))
+
+    def join(self, node: Node, others: Sequence[Node]) -> Iterator[None]:
+        """Start an empty replica of the primary, and wait until it has caught up."""
+        primary = others[0]
+        if not self._is_primary(primary):
+            raise ServerError("no primary is running")
+        if not (node.data_dir / "primary").exists():
+            (node.data_dir / "primary").write_text(primary.name)
+        yield
+        positions = self.log_positions(primary, [node], None)
+        if positions[node] < positions[primary]:
+            raise ServerError(f"{node.name} is not in sync")
+
+    def leave(self, node: Node, others: Sequence[Node]) -> Iterator[None]:
+        """Stop a server. A primary hands over first, or is replaced if it does not run."""
+        if problem := self._missing_replicas(len(peers_of(node.plan)) - 1):
+            raise Unsupported(f"{node.name} cannot be removed: {problem}")
+        if node.is_running and _primary_of(node) == node.name:
+            self.hand_over(node, others, None)
+        yield
+        if _primary_of(node) == node.name:
+            set_primary(node, self._lead(others))
 
     def _lead(self, candidates: Sequence[Node], *further_replicas: Node) -> Node:
         """Return the primary among some servers, after promoting one if need be. The others follow it."""
@@ -88,11 +117,6 @@ class Operated(EitherMode):
                 self._follow(node, new)
             set_primary(node, new)
         return new
-
-
-def as_routes(hosts: Mapping[str, str]) -> str:
-    """Return the hosts of a node's peers as one argument, by their names."""
-    return "".join(f" {name}={host}" for name, host in hosts.items())
 
 
 def _primary_of(node: Node) -> str:

@@ -3,34 +3,51 @@
 import os
 import shlex
 import signal
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Any, Self
 
-from cutheal import ExternalProgram, Node
+from cutheal import ExternalProgram, Node, Unsupported
 from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
-from cutheal.systems.either_mode import SOCKET_DIRECTORY, EitherMode, route
+from cutheal.systems.either_mode import SOCKET_DIRECTORY, EitherMode
+from cutheal.systems.members import READ_PEERS, number_of, oldest_member, peers_of
 from cutheal.systems.postgres_extensions import find_with_extensions
 from cutheal.systems.postgres_locale import initdb_options
-from cutheal.systems.postgres_server import OWN_RULES, REJECTION, SOFTWARE, PostgresServer
-from cutheal.systems.postgres_settings import quoted, replication_problem
+from cutheal.systems.postgres_server import (
+    OWN_RULES,
+    REJECTION,
+    SOFTWARE,
+    PostgresServer,
+    forget_standby,
+    require_streaming,
+)
+from cutheal.systems.postgres_settings import (
+    missing_standbys,
+    quoted,
+    replication_problem,
+    with_changed_standbys,
+)
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port
 from cutheal.systems.settings import all_problems, as_text, is_off, is_on
 from cutheal.systems.software import Installation
 
-START = """#!/bin/sh
+START = f"""#!/bin/sh
 set -e
 trap 'exit 130' INT  # bash would go on if the command that it is waiting for exits by itself.
-PRIMARY="host=$1 $PRIMARY"; shift
+{READ_PEERS}
+hosts=$(echo "$peers" | sed 's/.* //' | paste -sd, -)
+[ "$hosts" ] || hosts={{host}}
+PRIMARY="host=$hosts $PRIMARY"
 if [ -e replaced ]; then  # It may have commits that its successor lacks, so it begins anew.
     rm -rf data && mv replaced standby
 fi
 if [ ! -e data ]; then
-    rm -rf new
-    if [ {name} = "$FIRST" ] && [ ! -e standby ]; then
+    rm -rf new hosts
+    if [ {{name}} = "$FIRST" ] || [ -e founder ] && [ ! -e standby ]; then
         eval "$INITDB" --pgdata=new --username=postgres --auth=trust --no-sync
         [ ! -s account.sql ] || "$1" --single -F -D new -c exit_on_error=on postgres < account.sql
         echo "include_if_exists '../standbys.conf'" >> new/postgresql.conf && sync new/postgresql.conf
@@ -38,19 +55,22 @@ if [ ! -e data ]; then
         until "$BASEBACKUP" --pgdata=new --checkpoint=fast --dbname="$PRIMARY"; do sleep 0.2; done
         touch new/standby.signal && sync new/standby.signal new
     fi
-    echo "primary_conninfo = '$PRIMARY'" >> new/postgresql.auto.conf && sync new/postgresql.auto.conf
     mv new data && sync .
+fi
+if ! grep -qsxF "$hosts" hosts; then  # The data is new, or the members have changed.
+    echo "primary_conninfo = '$PRIMARY'" >> data/postgresql.auto.conf && sync data/postgresql.auto.conf
+    echo "$hosts" > hosts && sync hosts .
 fi
 if [ -e demoted ]; then  # It has stopped cleanly, so its successor has all of its log.
     touch data/standby.signal && sync data/standby.signal data && rm demoted
 fi
 # A crash can leave this file empty. The server then refuses to start, so Debian's service removes it too.
 [ -s data/postmaster.pid ] || rm -f data/postmaster.pid
-release_segment() {{  # A killed server leaves its System V segment, unless that is marked for removal.
-    until segment=$(sed -n "1{{/^$$\\$/!q}};7s/.* //p" data/postmaster.pid) && [ "$segment" ]
+release_segment() {{{{  # A killed server leaves its System V segment, unless that is marked for removal.
+    until segment=$(sed -n "1{{{{/^$$\\$/!q}}}};7s/.* //p" data/postmaster.pid) && [ "$segment" ]
     do kill -0 $$ && sleep 0.05 || return; done
     ipcrm -m "$segment"
-}}
+}}}}
 [ -z "$SHARES_IPC" ] || (release_segment 2>/dev/null &)
 echo "cutheal: the data directory is ready"
 exec "$@" -D data -c hba_file="$PWD/pg_hba.conf"
@@ -72,6 +92,11 @@ DIVERGED = "forked off current database system timeline"
 HAS_STARTED = "cutheal: the data directory is ready"
 
 DEFAULT_WAL_SENDERS = 10
+
+RELOADS_HOSTS_SINCE = (13,)
+
+CHANGED_STANDBYS = "changed_standbys.conf"
+"""It overrides standbys.conf, which every start writes again."""
 
 KEPT_LOG_SETTINGS = ("wal_keep_size", "wal_keep_segments")
 
@@ -142,7 +167,7 @@ class Postgres(PostgresServer, EitherMode):
             "port": port,
             "listen_addresses": "*" if self._uses_namespaces else "{host}",
             "unix_socket_directories": "",
-            **({"max_wal_senders": 2 * self.nodes} if self.nodes > DEFAULT_WAL_SENDERS else {}),
+            **self._more_senders,
             # A killed server would leave its files in the machine's /dev/shm.
             **({} if self._uses_namespaces else {"dynamic_shared_memory_type": "mmap"}),
             **kept_log,
@@ -159,12 +184,13 @@ class Postgres(PostgresServer, EitherMode):
         files = {"start": START, "pg_hba.conf": "\n".join(rules), "account.sql": self._account_file()}
         if "config_file" not in settings:  # On the command line, the names would override `hold_writes`.
             standbys = quoted(as_text(settings.pop("synchronous_standby_names", ""), "on", "off"))
-            files["standbys.conf"] = literally(f"synchronous_standby_names = {standbys}\n")
+            files["standbys.conf"] = literally(
+                f"synchronous_standby_names = {standbys}\ninclude_if_exists '{CHANGED_STANDBYS}'\n"
+            )
         options = [f"--{name}={as_text(value, 'on', 'off')}" for name, value in settings.items()]
         locale = [f"--{name}={value}" for name, value in initdb_options(self.settings).items()]
         command = self._command(
-            names,
-            lambda peers: ["./start", ",".join(peers.values()) or "{host}", str(found.server), *options],
+            [str(found.server), *options],
             files=files,
             env={
                 "PGPASSWORD": literally(self.password or ""),
@@ -184,6 +210,10 @@ class Postgres(PostgresServer, EitherMode):
         server = self._program(command, connect, ready=self._responds, leader=Psql.is_primary, timeout_s=60)
         return dict.fromkeys(names, server)
 
+    @property
+    def _more_senders(self) -> dict[str, int]:
+        return {"max_wal_senders": 2 * self.nodes} if self.nodes > DEFAULT_WAL_SENDERS else {}
+
     def _known_losses(self) -> dict[str, str]:
         return super()._known_losses() | ({} if self._raises_kept_log else {"backlog": LOSS_OF_STANDBY})
 
@@ -200,11 +230,13 @@ class Postgres(PostgresServer, EitherMode):
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         _rebuild_diverged(nodes)
+        _announce_added_primary(nodes)
         self._require_sync(nodes)
         return None
 
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
         _rebuild_diverged(others)
+        _announce_added_primary([leader, *others])
         return super().log_positions(leader, others, key)
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
@@ -217,10 +249,7 @@ class Postgres(PostgresServer, EitherMode):
         (old.data_dir / ("demoted" if old.condition == "terminated" else "replaced")).touch()
         for statement in FENCE if old.is_running else ():
             old.api.query(statement)
-        new = _promote_one(others)
-        for node in others:
-            if node is not new:
-                _follow(node, new)
+        self._lead(others)
 
     def hold_writes(self, leader: Node) -> bool:
         """Make commits wait for a standby that does not exist. The server gets a new copy afterwards."""
@@ -231,8 +260,66 @@ class Postgres(PostgresServer, EitherMode):
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         if others:
             (node.data_dir / "standby").touch()
-        if others and len(others) == self.nodes - 1:  # Otherwise the primary may only be down.
-            _promote_one(others)
+        elif node.name == oldest_member(node.plan):
+            (node.data_dir / "founder").touch()
+        if others and len(others) == len(peers_of(node.plan)):  # Otherwise the primary may only be down.
+            self._lead(others)
+
+    def join(self, node: Node, others: Sequence[Node]) -> Iterator[None]:
+        """Start a standby from a base backup. When it streams, the other servers learn of it."""
+        if self.installation().version < RELOADS_HOSTS_SINCE:
+            raise Unsupported("a standby of PostgreSQL 12 learns of a new server only in a restart; use 13")
+        parameters = {"max_wal_senders": DEFAULT_WAL_SENDERS, **self._more_senders, **self._parameters}
+        if problem := replication_problem(parameters, standbys=len(peers_of(node.plan))):
+            raise Unsupported(problem)
+        primary = others[0]
+        if not primary.api.is_primary():
+            raise ServerError("no primary is running")
+        yield
+        require_streaming(primary, [node])
+        self._lead([*others, node])
+
+    def leave(self, node: Node, others: Sequence[Node]) -> Iterator[None]:
+        """Stop a server. A primary sends its whole log in the shutdown, and a standby is then promoted."""
+        self._require_spare_standby(node, others[0])
+        is_primary = _starts_as_primary(node)
+        if not is_primary:
+            self._rename_standbys(others, without=node)
+        elif node.is_running and not others[0].api.is_primary():
+            require_streaming(node, others)
+        yield
+        if is_primary or others[0].api.is_primary():  # Otherwise the primary is only down.
+            self._lead(others, without=node)
+        for other in others:
+            forget_standby(other, node)
+
+    def _lead(self, servers: Sequence[Node], without: Node | None = None) -> None:
+        """Make some servers follow the primary among them, after promoting one if need be."""
+        self._rename_standbys(servers, without)
+        primary = _promote_one(servers)
+        for node in servers:
+            if node is not primary:
+                _follow(node, primary, without)
+
+    def _rename_standbys(self, servers: Sequence[Node], without: Node | None) -> None:
+        """Bring `synchronous_standby_names` up to date, if it names members and those have changed."""
+        for node in servers:
+            removed = [*node.plan.former_links, *([without.name] if without else [])]
+            members = sorted({node.name, *peers_of(node.plan)} - {*removed}, key=number_of)
+            names, file = self._standby_names(members, removed), node.data_dir / CHANGED_STANDBYS
+            if file.exists() or names != self._standby_names([], []):
+                _append_setting(node, file, f"synchronous_standby_names = {quoted(names)}")
+
+    def _standby_names(self, members: Sequence[str], removed: Sequence[str]) -> str:
+        wanted = as_text(self._parameters.get("synchronous_standby_names", ""), "on", "off")
+        if "config_file" in self._parameters:  # The names are then on the command line.
+            return wanted
+        added = [name for name in members if number_of(name) > self.nodes]
+        return with_changed_standbys(wanted, added, removed)
+
+    def _missing_standbys(self, standbys: Sequence[str]) -> str | None:
+        names = self._standby_names(standbys, [])
+        return missing_standbys(self._parameters | {"synchronous_standby_names": names}, standbys)
 
 
 def _rebuild_diverged(servers: Sequence[Node]) -> None:
@@ -260,16 +347,37 @@ def _promote_one(servers: Sequence[Node]) -> Node:
     return best
 
 
-def _follow(standby: Node, primary: Node) -> None:
+def _starts_as_primary(node: Node) -> bool:
+    """Return what the files of a server say about its role, because it may not respond."""
+    marks = ("data/standby.signal", "replaced", "demoted")
+    return (node.data_dir / "data").exists() and not any((node.data_dir / mark).exists() for mark in marks)
+
+
+def _announce_added_primary(servers: Sequence[Node]) -> None:
+    """A standby that was paused or cut off may have missed both the addition and the promotion."""
+    if primary := next((node for node in servers if node.plan.is_added and node.api.is_primary()), None):
+        for node in servers:
+            if node is not primary:
+                _follow(node, primary)
+
+
+def _follow(standby: Node, primary: Node, without: Node | None = None) -> None:
     """Put a primary first in a standby's list. It would wait for minutes for one that has fallen silent."""
     hosts, _, options = standby.api.value(OWN_RULES + "SHOW primary_conninfo").partition(" ")
-    first = route(standby, primary)
-    ordered = sorted(hosts.removeprefix("host=").split(","), key=lambda host: host != first)
+    peers = [name for name in peers_of(standby.plan) if without is None or name != without.name]
+    ordered = sorted(peers, key=lambda name: name != primary.name)
+    wanted = f"host={','.join(standby.plan.links[name].host for name in ordered)}"
+    if hosts != wanted:
+        file = standby.data_dir / "data" / "postgresql.auto.conf"
+        _append_setting(standby, file, f"primary_conninfo = '{wanted} {options}'")
+
+
+def _append_setting(server: Node, path: Path, line: str) -> None:
     # ALTER SYSTEM fails on a standby whose transactions are serializable by default.
-    with (standby.data_dir / "data" / "postgresql.auto.conf").open("a", encoding="utf-8") as file:
-        print(f"primary_conninfo = 'host={','.join(ordered)} {options}'", file=file, flush=True)
+    with path.open("a", encoding="utf-8") as file:
+        print(line, file=file, flush=True)
         os.fsync(file)
-    standby.api.query(OWN_RULES + "SELECT pg_reload_conf()")
+    server.api.query(OWN_RULES + "SELECT pg_reload_conf()")
 
 
 def _is_standby(node: Node) -> bool:

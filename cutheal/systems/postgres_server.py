@@ -5,10 +5,23 @@ from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Any, Self
 
-from cutheal import SQL, Clients, File, HostPort, Node, ProgramError, Refused, ReplicatedStore, Unreplicated
+from cutheal import (
+    SQL,
+    Clients,
+    File,
+    HostPort,
+    Node,
+    NodePlan,
+    ProgramError,
+    Refused,
+    ReplicatedStore,
+    Unreplicated,
+    Unsupported,
+)
 from cutheal.systems import libpq
 from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.members import count_replicas, peers_of
 from cutheal.systems.postgres_extensions import parse_extensions
 from cutheal.systems.postgres_locale import initdb_options, without_initdb_settings
 from cutheal.systems.postgres_settings import as_parameters, missing_standbys
@@ -60,6 +73,13 @@ END $$
 STANDBY_POSITIONS = """
 SELECT application_name, coalesce(flush_lsn - '0/0', 0) FROM pg_stat_replication WHERE state = 'streaming'
 """
+
+FORGET_STANDBY = """
+SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = '{name}';
+SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+WHERE slot_type = 'physical' AND slot_name = translate(lower('{name}'), '-.', '__')
+"""
+"""A slot would keep the log forever. It is in use until the sender for a silent standby has been ended."""
 
 FLUSH = "SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'cutheal', 'flushed')"
 """Standbys receive only what is on the primary's disk, for which a commit need not have waited."""
@@ -155,6 +175,13 @@ class PostgresServer(WithAccount):
     def _missing_standbys(self, standbys: Sequence[str]) -> str | None:
         return missing_standbys(self._parameters, standbys)
 
+    def _require_spare_standby(self, leaving: Node, primary: Node) -> None:
+        """Raise Unsupported if commits would wait forever once a server has left."""
+        if problem := self._missing_standbys(
+            [name for name in peers_of(leaving.plan) if name != primary.name]
+        ):
+            raise Unsupported(f"{leaving.name} cannot be removed: {problem}")
+
     def upgrade_problem(self, new: Self) -> str | None:
         if initdb_options(new.settings) != initdb_options(self.settings):
             return "the locale is fixed when the data directory is created; keep it the same"
@@ -168,13 +195,20 @@ class PostgresServer(WithAccount):
     def clients(self) -> Clients:
         psycopg = client_library("psycopg", '"psycopg[binary]"')
 
+        account: dict[str, Any] = {"password": self.password, "database": self._database}
+
+        def connect(node: NodePlan) -> Any:
+            connection = libpq.connect(psycopg, node, **account)
+            connection.node_plan = node
+            return connection
+
         def add(connection: Any, key: str, value: int) -> None:
             SQL["set"]["add"](connection, key, value)
-            standbys = connection.execute(STANDBY_POSITIONS).fetchall()
-            if len(standbys) < self.nodes - 1:
+            standbys = count_replicas(connection, self.nodes - 1)
+            if len(connection.execute(STANDBY_POSITIONS).fetchall()) < standbys:
                 connection.rollback()
                 raise Unreplicated
-            connection.execute(self._wait_for_standbys, prepare=False)
+            connection.execute(WAIT_FOR_STANDBYS.format(standbys=standbys), prepare=False)
             connection.commit()
 
         def read(connection: Any, key: str) -> Any:
@@ -184,9 +218,8 @@ class PostgresServer(WithAccount):
                 raise Refused("a standby may be behind")
             return SQL["set"]["read"](connection, key)
 
-        account: dict[str, Any] = {"password": self.password, "database": self._database}
         return Clients(
-            connect=partial(libpq.connect, psycopg, **account),
+            connect=connect,
             store={"set": {**SQL["set"], "add": add, "read": read}},
             replicated=ReplicatedStore(
                 functions=SQL["eventual"],
@@ -237,10 +270,6 @@ class PostgresServer(WithAccount):
     def _postgres_version(self) -> Version:
         return self.installation().version
 
-    @property
-    def _wait_for_standbys(self) -> str:
-        return WAIT_FOR_STANDBYS.format(standbys=self.nodes - 1)
-
     def _require_sync(self, servers: Sequence[Node]) -> None:
         """Raise ServerError unless there is one primary, and all standbys have what it has committed."""
         primaries = [node for node in servers if node.api.is_primary()]
@@ -249,4 +278,16 @@ class PostgresServer(WithAccount):
         if problem := self._missing_standbys([node.name for node in servers if node not in primaries]):
             raise self._cannot_form(problem)
         primaries[0].api.query(OWN_RULES + FLUSH)
-        primaries[0].api.query(self._wait_for_standbys)
+        primaries[0].api.query(WAIT_FOR_STANDBYS.format(standbys=len(servers) - 1))
+
+
+def require_streaming(primary: Node, standbys: Sequence[Node]) -> None:
+    """Raise ServerError unless one of some standbys has caught up with a primary, and follows it."""
+    streaming = dict(primary.api.query(OWN_RULES + STANDBY_POSITIONS))
+    if not any(node.name in streaming for node in standbys):
+        raise ServerError(f"{primary.name} does not stream to {' or '.join(node.name for node in standbys)}")
+
+
+def forget_standby(server: Node, standby: Node) -> None:
+    """Drop what a server keeps for a standby that has left."""
+    server.api.query(OWN_RULES + FORGET_STANDBY.format(name=standby.name))

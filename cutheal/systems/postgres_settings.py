@@ -1,7 +1,7 @@
 """Reads values as postgresql.conf has them."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from cutheal.systems.settings import all_problems, as_count, flattened, is_off
@@ -10,7 +10,7 @@ QUOTED = re.compile(r"\s*'((?:[^'\\]|\\.|'')*)'\s*(?:#.*)?")
 ESCAPE = re.compile(r"'(')|\\([0-7]{1,3}|.)")
 CONTROL_CHARACTERS = dict(zip("bfnrt", "\b\f\n\r\t", strict=True))
 
-COUNTED_STANDBYS = re.compile(r"\s*(?:first|any)?\s*(\d+)\s*\((.*)\)\s*")
+COUNTED_STANDBYS = re.compile(r"\s*(?:first|any)?\s*(\d+)\s*\((.*)\)\s*", re.IGNORECASE)
 
 
 def as_parameters(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -42,6 +42,18 @@ def missing_standbys(parameters: Mapping[str, Any], standbys: Sequence[str]) -> 
         f"standbys would be: {', '.join(standbys) or 'none'}; {remedy}"
         f"{'' if '*' in names else ', and name them all, or use *'}"
     )
+
+
+def with_changed_standbys(wanted: str, added: Sequence[str], removed: Collection[str]) -> str:
+    """Return a value of `synchronous_standby_names` for other members. An added one has the last priority."""
+    counted = COUNTED_STANDBYS.fullmatch(wanted)
+    start, end = counted.span(2) if counted else (0, len(wanted))
+    listed = {entry.strip().strip('"').lower(): entry.strip() for entry in wanted[start:end].split(",")}
+    kept = [entry for name, entry in listed.items() if name not in map(str.lower, removed)]
+    new = [] if "*" in listed else [f'"{name}"' for name in added if name.lower() not in listed]
+    if not wanted.strip() or (len(kept) == len(listed) and not new):
+        return wanted
+    return f"{wanted[:start]}{', '.join(kept + new)}{wanted[end:]}" if kept or new else ""
 
 
 def replication_problem(parameters: Mapping[str, Any], standbys: int) -> str | None:

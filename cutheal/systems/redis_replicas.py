@@ -8,7 +8,8 @@ from typing import Any
 from cutheal import Clients, ExternalProgram, File, Node, NodePlan
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.either_mode import SOCKET_DIRECTORY, route
-from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes
+from cutheal.systems.members import count_replicas
+from cutheal.systems.operated import READ_PRIMARY, Operated
 from cutheal.systems.ready_made import OWN_NAME, Functions, free_port
 from cutheal.systems.redis_server import (
     LOCKED_OUT,
@@ -80,8 +81,7 @@ class Redis(RedisServer, Operated):
             *(() if self._uses_namespaces else ONLY_UNIX_SOCKET),  # An included file may name the port too.
         ]
         command = self._command(
-            names,
-            lambda peers: ["./start", as_routes(peers), *server],
+            server,
             files={"start": START, "account.conf": File(self._account_lines(), mode=0o600)},
             env={"FIRST": names[0]},
             port=port,
@@ -120,9 +120,14 @@ class Redis(RedisServer, Operated):
         redis = client_library("redis", "redis")
 
         def connect(node: NodePlan) -> Any:
-            return redis.Redis(node.host, node.port, self._database, self.password, socket_timeout=2)
+            client = redis.Redis(node.host, node.port, self._database, self.password, socket_timeout=2)
+            client.node_plan = node
+            return client
 
-        elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
+        def add(client: Any, key: str, value: int) -> None:
+            add_and_wait(count_replicas(client, self.nodes - 1), client, key, value)
+
+        elements: Functions = {"add": add, "read": read_from_primary}
         # No replica copies an empty primary, because cutheal promotes one first.
         replicated = self._replicated(
             call_or_refuse,
