@@ -1,7 +1,7 @@
 """MariaDB with Galera."""
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -9,7 +9,9 @@ from typing import Any
 
 from cutheal import SQL, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan, ReplicatedStore
 from cutheal.systems.accounts import literally
+from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import MariaDbCli
+from cutheal.systems.members import READ_PEERS, oldest_member, peers_of
 from cutheal.systems.mysql_dialects import (
     BOOTSTRAP_MARIADB,
     INSTALL_MARIADB,
@@ -22,7 +24,6 @@ from cutheal.systems.ready_made import (
     BRING_BACK,
     UNPRIVILEGED_USER,
     free_port,
-    host_of,
 )
 from cutheal.systems.settings import (
     as_lines,
@@ -44,14 +45,19 @@ NO_WAY_BACK_TO_QUORUM = (
     "Galera regains a lost quorum only with the former members, or if an operator bootstraps it again"
 )
 
+MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members"
+"""Selects the nodes of the last primary component."""
+
 IGNORES_QUORUM = re.compile(r"pc\.ignore_(?:sb|quorum)(?=\s*=\s*(?:true|yes|on|1))", re.IGNORECASE)
 
 START = f"""#!/bin/sh
 set -e
 {LIST_TIME_ZONES}
+{READ_PEERS}
 server=$1
+hosts=$(echo {{host}} $(echo "$peers" | sed 's/.* //') | tr ' ' ,)
 mkdir -p data tmp
-if [ {{name}} = "$FIRST" ] && [ ! -e data/mysql ] && [ ! -e joiner ]; then
+if [ {{name}} = "$FIRST" ] || [ -e founder ] && [ ! -e data/mysql ] && [ ! -e joiner ]; then
     {INSTALL_MARIADB}
     list_time_zones > tmp/new.sql
     printf '%s DATABASE test;\\n' DROP CREATE >> tmp/new.sql  # The installer always gives it latin1.
@@ -66,7 +72,7 @@ if [ -e data/mysql ] && grep -qs 'seqno: *-1' data/grastate.dat; then  # It has 
     position=$("$server" --defaults-file=my.cnf --wsrep-recover 2>&1 | sed -n 's/.*Recovered position: *//p')
     [ -z "$position" ] || recovered=--wsrep-start-position=$position
 fi
-exec "$server" --defaults-file=my.cnf $new $recovered
+exec "$server" --defaults-file=my.cnf --wsrep-cluster-address="gcomm://$hosts" $new $recovered
 """
 
 
@@ -111,7 +117,7 @@ class Galera(MySqlServer):
             "loose-innodb_buffer_pool_size_max": self._setting("innodb_buffer_pool_size", "128M"),
             "wsrep_on": True,
             "wsrep_provider": self._setting("wsrep_provider") or _provider(found),
-            "wsrep_cluster_address": f"gcomm://{','.join(map(host_of, names))}",
+            "wsrep_cluster_address": "gcomm://{host}",  # `START` adds the present members.
             "wsrep_node_address": "{host}",
             "wsrep_node_name": "{name}",
             **schema_settings(self.settings),
@@ -121,7 +127,7 @@ class Galera(MySqlServer):
         options = ["pc.wait_prim_timeout=P1D", "gcache.size=16M", self._setting("wsrep_provider_options")]
         last_line = f'wsrep_provider_options="{";".join(map(str, filter(None, options)))}"\n'
         command = Command(
-            ["./start", str(found.server)],
+            ["./start", "{links}", str(found.server)],
             files={
                 "start": START,
                 "my.cnf": f"[mariadb]\n{as_lines(settings)}{last_line}",
@@ -203,6 +209,25 @@ class Galera(MySqlServer):
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         if others:
             (node.data_dir / "joiner").touch()
+        elif node.name == oldest_member(node.plan):
+            (node.data_dir / "founder").touch()
+
+    def join(self, node: Node, others: Sequence[Node]) -> None:
+        """Wait until a donor has sent its state. Any server that connects to a member becomes one."""
+        if (state := node.api.status().get("wsrep_local_state_comment")) != "Synced":
+            raise ServerError(f"{node.name} is {state}")
+
+    def leave(self, node: Node, others: Sequence[Node]) -> Iterator[None]:
+        """Shut a server down, which lowers the quorum at once, and wait for a component without it."""
+        yield
+        primary = [other for other in others if other.api.status().get("wsrep_cluster_status") == "Primary"]
+        if not primary and len(peers_of(node.plan)) == 1:  # One of two has no quorum after the other's crash.
+            others[0].api.query("SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'")
+        if not primary:
+            raise ServerError(f"there is no primary component without {node.name}")
+        for other in primary:
+            if (node.name,) in other.api.query(MEMBERS):
+                raise ServerError(f"{other.name} still counts {node.name} as a member")
 
     def clients(self) -> Clients:
         pymysql = client_library("pymysql", "pymysql")
