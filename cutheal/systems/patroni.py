@@ -1,6 +1,7 @@
 """PostgreSQL under Patroni, with etcd as its configuration store."""
 
 import json
+import re
 import shlex
 import signal
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,6 +20,7 @@ from cutheal import (
     NotInstalled,
     ProgramError,
     Unreachable,
+    Unsupported,
 )
 from cutheal.systems import etcd, postgres_server
 from cutheal.systems.accounts import literally
@@ -27,7 +29,7 @@ from cutheal.systems.admin.sql_tools import Psql
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S
 from cutheal.systems.postgres_extensions import find_with_extensions
 from cutheal.systems.postgres_locale import initdb_options, without_initdb_settings
-from cutheal.systems.postgres_server import REJECTION, PostgresServer
+from cutheal.systems.postgres_server import REJECTION, PostgresServer, forget_standby, require_streaming
 from cutheal.systems.postgres_settings import as_parameters, missing_standbys
 from cutheal.systems.ready_made import (
     UNPRIVILEGED_USER,
@@ -346,9 +348,8 @@ class Patroni(PostgresServer):
     def _why_not_electable(self, servers: Sequence[Node]) -> str | None:
         """A member can win an election only when the configuration store has caught up with its state."""
         members = _members_among(servers)
-        running = [member for member in members if member.get("state") in ("running", "streaming")]
-        if len(running) < len(servers):
-            return f"Patroni lists {len(running)} of {len(servers)} members as running"
+        if reason := _why_not_running(members, len(servers)):
+            return reason
         if len(servers) > 1 and self._lacks_synchronous_standby(members):
             return "Patroni has not chosen a synchronous standby"
         return None
@@ -360,6 +361,40 @@ class Patroni(PostgresServer):
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         if not self.serves_clients(node.name):
             self._etcd().after_wipe(node, [other for other in others if not self.serves_clients(other.name)])
+
+    def join(self, node: Node, others: Sequence[Node]) -> Iterator[None]:
+        """Start a member, which copies the leader, and wait until it could be elected."""
+        primary = _require_primary(self._servers_beside(node, others))
+        yield
+        require_streaming(primary, [node])
+        if reason := _why_not_running(_members_among([primary, node]), 2):
+            raise ServerError(reason)
+
+    def leave(self, node: Node, others: Sequence[Node]) -> Iterator[None]:
+        """Stop a member, after a switchover if it leads, and wait until its key has expired."""
+        servers = self._servers_beside(node, others)
+        self._require_spare_standby(node, servers[0])
+        if node.is_running and not _is_primary(servers[0].api):
+            self.hand_over(node, servers, None)
+            _require_primary(servers)
+        yield
+        primary = _require_primary(servers)
+        if any(member["name"] == node.name for member in _members_among([primary, node])):
+            raise ServerError(f"Patroni still lists {node.name}")
+        names = re.findall(r"[\w.-]+", primary.api.value("SHOW synchronous_standby_names"))
+        if self._dynamic.get("synchronous_mode") and node.name in names:
+            raise ServerError(f"{node.name} is still a synchronous standby")
+        forget_standby(primary, node)
+
+    def _servers_beside(self, changed: Node, others: Sequence[Node]) -> list[Node]:
+        """Return the PostgreSQL nodes among the others. Raises Unsupported if the change is impossible."""
+        if not self.serves_clients(changed.name):
+            raise Unsupported(
+                "Patroni's etcd members are fixed; use kill() and restart(wipe=True) to replace one"
+            )
+        if servers := [node for node in others if self.serves_clients(node.name)]:
+            return servers
+        raise Unsupported("no other PostgreSQL server is running; restart one first")
 
     def _postgres_version(self) -> Version:
         return self._postgres().version
@@ -407,6 +442,18 @@ def _is_healthy(api: PatroniApi) -> bool:
 def _is_primary(api: PatroniApi) -> bool:
     status = api.rest.document("/patroni")
     return status.get("state") == "running" and status.get("role") in ("master", "primary")
+
+
+def _require_primary(servers: Sequence[Node]) -> Node:
+    """Return the first server, which is the leader if one of them is. Raises ServerError otherwise."""
+    if not _is_primary(servers[0].api):
+        raise ServerError("no other member leads yet")
+    return servers[0]
+
+
+def _why_not_running(members: Sequence[Mapping[str, Any]], expected: int) -> str | None:
+    running = sum(member.get("state") in ("running", "streaming") for member in members)
+    return f"Patroni lists {running} of {expected} members as running" if running < expected else None
 
 
 def _members_among(servers: Sequence[Node]) -> list[Mapping[str, Any]]:
