@@ -7,13 +7,16 @@ from functools import partial
 from typing import Any
 
 from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan, Refused, ReplicatedStore
+from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.mongodb_wire import MongoWire
+from cutheal.systems.members import number_of
 from cutheal.systems.ready_made import (
     OWN_NAME,
     Functions,
     ReadyMade,
     free_port,
     majority_problem,
+    require_majority_for_removal,
 )
 from cutheal.systems.settings import (
     flattened,
@@ -33,6 +36,7 @@ SOFTWARE = Software(
 
 REPLICA_SET = "rs0"
 VOTERS_MAX = 7
+WITHOUT_VOTE = {"votes": 0, "priority": 0}
 TIMESTAMP_BITS = 64
 WRITE_WITHIN_MS = 2000
 NOT_WRITABLE_PRIMARY = 10107
@@ -158,7 +162,7 @@ class MongoReplicaSet(ReadyMade):
             {"_id": index, "host": node.address} for index, node in enumerate(nodes)
         ]
         for member in members[VOTERS_MAX:]:
-            member |= {"votes": 0, "priority": 0}
+            member.update(WITHOUT_VOTE)
         settings = {name: value for name, value in self.settings.items() if name in REPLICA_SET_SETTINGS}
         return {"_id": REPLICA_SET, "members": members, "settings": settings}
 
@@ -166,10 +170,41 @@ class MongoReplicaSet(ReadyMade):
         _write(leader.api, "majority")
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
-        names = {node.address: node.name for node in others}
-        members = old.api.command({"replSetGetConfig": 1})["config"]["members"]
-        voters = [names.get(member["host"], member["host"]) for member in members if member["votes"]]
-        return majority_problem("voting members", voters, others)
+        return majority_problem("voting members", _voters(_config(old), others), others)
+
+    def join(self, node: Node, others: Sequence[Node]) -> None:
+        """Add the empty member as `rs.add()` does, and wait until it is a secondary whose vote counts."""
+        primary = others[0]
+        _hello(node.api)  # A member that misses the first heartbeat has to wait for the next.
+        config = _committed_config(primary)
+        voters = _voters(config, others)
+        if not _is_listed(node, config):
+            member = {"_id": number_of(node.name) - 1, "host": node.address}
+            _reconfigure(
+                primary,
+                config,
+                [*config["members"], member | (WITHOUT_VOTE if len(voters) >= VOTERS_MAX else {})],
+            )
+            raise ServerError(f"{node.name} has just been added")
+        if not _hello(node.api).get("secondary"):
+            raise ServerError(f"{node.name} is not a secondary")
+        if primary.api.command({"replSetGetStatus": 1})["votingMembersCount"] < len(voters):
+            raise ServerError(f"{node.name} has no vote yet")
+        _committed_config(primary)  # The primary has changed it once more, to give that vote.
+
+    def leave(self, node: Node, others: Sequence[Node]) -> None:
+        """Remove the member as `rs.remove()` does, while it still counts for the majority."""
+        primary = others[0]
+        if _is_listed(node, config := _config(primary)):
+            require_majority_for_removal("voting members", _voters(config, [node, *others]), node, others)
+        if node.is_running and not _is_primary(primary.api):
+            self.hand_over(node, others, None)
+        if _is_listed(node, config := _committed_config(primary)):
+            _reconfigure(
+                primary, config, [member for member in config["members"] if member["host"] != node.address]
+            )
+        if node.is_running and _hello(node.api).get("secondary"):  # A secondary delays its shutdown by 15 s.
+            raise ServerError(f"{node.name} has not learned of its removal")
 
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
         return {node: _position(node.api) for node in (leader, *others)}
@@ -205,6 +240,33 @@ def _hello(api: MongoWire) -> dict[str, Any]:
 
 def _is_primary(api: MongoWire) -> bool:
     return bool(_hello(api)["isWritablePrimary"])
+
+
+def _config(node: Node) -> dict[str, Any]:
+    return dict(node.api.command({"replSetGetConfig": 1})["config"])
+
+
+def _committed_config(primary: Node) -> dict[str, Any]:
+    """Return the configuration. Raises ServerError unless the node leads and a majority has that."""
+    response = primary.api.command({"replSetGetConfig": 1, "commitmentStatus": True})
+    if not response["commitmentStatus"]:
+        raise ServerError("the last change of the members is not committed yet")
+    return dict(response["config"])
+
+
+def _reconfigure(primary: Node, config: Mapping[str, Any], members: Sequence[Mapping[str, Any]]) -> None:
+    changed = {**config, "members": members, "version": config["version"] + 1}
+    primary.api.command({"replSetReconfig": changed, "maxTimeMS": WRITE_WITHIN_MS})
+
+
+def _is_listed(node: Node, config: Mapping[str, Any]) -> bool:
+    return any(member["host"] == node.address for member in config["members"])
+
+
+def _voters(config: Mapping[str, Any], known: Sequence[Node]) -> list[str]:
+    """Return the names of the voting members, or the address of one that is not among the known nodes."""
+    names = {node.address: node.name for node in known}
+    return [names.get(member["host"], member["host"]) for member in config["members"] if member["votes"]]
 
 
 def _position(api: MongoWire) -> int:
