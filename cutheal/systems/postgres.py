@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
-from cutheal import ExternalProgram, Node, Unsupported
+from cutheal import ExternalProgram, File, Node, Unsupported
 from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
@@ -88,6 +88,8 @@ OPEN_WITH_TLS = (
 )
 
 DIVERGED = "forked off current database system timeline"
+
+LACKS_LOG = r"requested WAL segment \w+ has already been removed"
 
 HAS_STARTED = "cutheal: the data directory is ready"
 
@@ -185,8 +187,9 @@ class Postgres(PostgresServer, EitherMode):
         if "config_file" not in settings:  # On the command line, the names would override `hold_writes`.
             standbys = quoted(as_text(settings.pop("synchronous_standby_names", ""), "on", "off"))
             files["standbys.conf"] = literally(
-                f"synchronous_standby_names = {standbys}\ninclude_if_exists '{CHANGED_STANDBYS}'\n"
+                f"synchronous_standby_names = {standbys}\ninclude '{CHANGED_STANDBYS}'\n"
             )
+            files[CHANGED_STANDBYS] = File("", overwrite=False)
         options = [f"--{name}={as_text(value, 'on', 'off')}" for name, value in settings.items()]
         locale = [f"--{name}={value}" for name, value in initdb_options(self.settings).items()]
         command = self._command(
@@ -229,14 +232,14 @@ class Postgres(PostgresServer, EitherMode):
             return api.value(OWN_RULES + "SELECT 1") == "1"
 
     def form(self, nodes: Sequence[Node]) -> str | None:
+        _follow_added_primary(nodes)
         _rebuild_diverged(nodes)
-        _announce_added_primary(nodes)
         self._require_sync(nodes)
         return None
 
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
+        _follow_added_primary([leader, *others])
         _rebuild_diverged(others)
-        _announce_added_primary([leader, *others])
         return super().log_positions(leader, others, key)
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
@@ -307,7 +310,7 @@ class Postgres(PostgresServer, EitherMode):
             removed = [*node.plan.former_links, *([without.name] if without else [])]
             members = sorted({node.name, *peers_of(node.plan)} - {*removed}, key=number_of)
             names, file = self._standby_names(members, removed), node.data_dir / CHANGED_STANDBYS
-            if file.exists() or names != self._standby_names([], []):
+            if names != self._standby_names([], []) or (file.exists() and file.stat().st_size):
                 _append_setting(node, file, f"synchronous_standby_names = {quoted(names)}")
 
     def _standby_names(self, members: Sequence[str], removed: Sequence[str]) -> str:
@@ -353,12 +356,16 @@ def _starts_as_primary(node: Node) -> bool:
     return (node.data_dir / "data").exists() and not any((node.data_dir / mark).exists() for mark in marks)
 
 
-def _announce_added_primary(servers: Sequence[Node]) -> None:
-    """A standby that was paused or cut off may have missed both the addition and the promotion."""
-    if primary := next((node for node in servers if node.plan.is_added and node.api.is_primary()), None):
-        for node in servers:
-            if node is not primary:
-                _follow(node, primary)
+def _follow_added_primary(servers: Sequence[Node]) -> None:
+    """A standby that was away may not know the primary, or need log from before that one's base backup."""
+    primary = next((node for node in servers if node.plan.is_added and node.api.is_primary()), None)
+    if primary is None:
+        return
+    for node in servers:
+        if node.has_logged(LACKS_LOG) and node is not primary:
+            (node.data_dir / "replaced").touch()
+        elif node is not primary and not _needs_new_copy(node):
+            _follow(node, primary)
 
 
 def _follow(standby: Node, primary: Node, without: Node | None = None) -> None:
