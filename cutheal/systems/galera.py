@@ -163,7 +163,7 @@ class Galera(MySqlServer):
         for node in nodes:
             status = node.api.status()
             state, size = status.get("wsrep_local_state_comment"), status.get("wsrep_cluster_size")
-            if (state, size) != ("Synced", str(len(nodes))):
+            if state != "Synced" or int(size or 0) < len(nodes):  # A removed node can join again.
                 return f"{node.name} is {state} in a cluster of {size}"
         self._admit_root(nodes[0])
         for node in nodes:
