@@ -75,7 +75,11 @@ SUITES = {
         marks=[{"slow"}],
         options="-n 3 --dist worksteal --links embedded",
     ),
-    "stores": Suite(["tests/systems/test_replication.py"], marks=[{"slow"}], options=WAITING_TESTS),
+    "stores": Suite(
+        ["tests/systems/test_replication.py", "tests/systems/test_members.py"],
+        marks=[{"slow"}],
+        options=WAITING_TESTS,
+    ),
     "systems": Suite(["tests/systems"], marks=[{"systems"}], options=HEAVY_SERVERS),
     "frameworks": Suite(
         ["tests/sweep/rules", "tests/sweep/in_process/test_sql_clients.py"], marks=[{"frameworks"}]

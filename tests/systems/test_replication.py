@@ -476,9 +476,15 @@ def test_the_result_says_that_cutheal_has_promoted_a_replica(cluster_factory):
 # ---- every scenario ----
 
 WIPES = [scenario for scenario in SCENARIOS if scenario.startswith("empty_node")]
+MEMBER_CHANGES = ["replace_node", "grow_and_shrink", "removed_node_returns"]
 
 LOSES_WRITES = {"redis": ["failover"], "sentinel": ["failover", *WIPES], "redis_cluster": ["failover"]}
-RULED_OUT = {"etcd": WIPES[1:], "galera": WIPES[2:], "redis_cluster": WIPES[2:]}
+RULED_OUT = {
+    "etcd": WIPES[1:],
+    "galera": WIPES[2:],
+    "sentinel": MEMBER_CHANGES,
+    "redis_cluster": [*WIPES[2:], *MEMBER_CHANGES],
+}
 
 
 @pytest.mark.slow
