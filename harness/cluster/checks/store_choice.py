@@ -122,7 +122,7 @@ class StoreChoice:
         if self.named_replicas:
             return [node for node in roster.nodes if _is_among(node, self.named_replicas, roster)]
         if self.declared and (part := self.nodes[0].state.part):
-            return _data_nodes(roster, part, self.declared)
+            return _data_nodes(roster, roster.present(part), self.declared)  # That node may have left.
         guess = guess_replicas(roster.plan, [node.name for node in self.nodes])
         if guess.is_uncertain:
             roster.replica_guess = f"replicas: {', '.join(guess.names)} (guessed; name them with replicas=)"
