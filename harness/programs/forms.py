@@ -168,8 +168,9 @@ class Command:
     Arguments, environment variables and files may contain placeholders: `{name}`, `{host}`, `{port}`,
     `{address}` (host:port), `{data_dir}`, `{members}` (all addresses, separated by commas), `{links[s2]}`
     (the address at which to connect to s2, with `.host` and `.port`), `{peers}` (all links, separated by
-    commas), `{config[KEY]}` and `{time_scale}`. Next to a system such as `nodes={"db": Patroni(), ...}`,
-    there are also `{url[db]}` and `{addresses[db]}`. Write a literal brace twice.
+    commas), `{links}` (likewise, as `NAME=LINK`), `{config[KEY]}` and `{time_scale}`. Next to a system such
+    as `nodes={"db": Patroni(), ...}`, there are also `{url[db]}` and `{addresses[db]}`. Write a literal
+    brace twice.
 
     If the nodes tell each other their addresses, make each one listen on `{listen}` and advertise
     `{advertise}`, which is a proxy in front of it. `{nodes[s2]}` is the advertised address of s2. All three

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cutheal import Unsupported
+from cutheal import Unsupported, read_history
 from cutheal.harness.cluster.checks import check_plan
 from cutheal.systems import (
     Etcd,
@@ -107,6 +107,16 @@ def test_etcd_grows_from_one_member_and_loses_that(cluster_factory):
     assert new.api.read_key("color") == "red"
     new.restart(wipe=True)
     assert new.api.read_key("color") is None
+
+
+def test_a_check_compares_a_node_that_is_added_after_the_first_one_has_left(cluster_factory):
+    cluster = cluster_factory(program=require(Etcd(nodes=1)), speed=2)
+    with cluster.check("eventual", within_s=within_s(cluster)) as clients:
+        wait_for_writes(cluster, clients)
+        cluster.add_node()
+        cluster.remove_node("etcd1")
+        cluster.add_node()
+    assert read_history(cluster.histories[-1]).promises.replicas == ("etcd2", "etcd3")
 
 
 @pytest.mark.slow
