@@ -38,20 +38,6 @@ def program(make_app, env=None, *, netns=False, **options):
     return ExternalProgram(Wsgi(make_app, env=env or {}, netns=netns), **{"data": "/keys", **options})
 
 
-def join(node, others):
-    for other in others:
-        other.api.post("/link", json={"peer": node.name, "address": other.plan.links[node.name]})
-
-
-def leave(node, others):
-    for other in others:
-        other.api.post("/unlink", json={"peer": node.name})
-
-
-def growing(make_app, env=None, **options):
-    return program(make_app, env, join=join, leave=leave, **options)
-
-
 def program_of(design, *, netns=False):
     return program(FACTORIES[design], netns=netns, **({"leader": "/leader"} if design == "elections" else {}))
 

@@ -8,11 +8,26 @@ from cutheal.harness.cluster.replication.rules.stories import STORIES
 from cutheal.outcomes.verdicts import Case
 from tests.observations import take_problems
 from tests.replication.stores import last_writer_wins, member_bugs
-from tests.replication.subjects import CONFLICTS, FACTORIES, GROWING, KEYS, MEMBER_SCENARIOS, growing, program
+from tests.replication.subjects import CONFLICTS, FACTORIES, GROWING, KEYS, MEMBER_SCENARIOS, program
 
 pytestmark = pytest.mark.takes_long
 
 BRIEFLY = {"for_s": 0.5, "stories": [story.name for story in STORIES[:5]]}
+
+
+def join(node, others):
+    for other in others:
+        other.api.post("/link", json={"peer": node.name, "address": other.plan.links[node.name]})
+
+
+def leave(node, others):
+    for other in others:
+        other.api.post("/unlink", json={"peer": node.name})
+
+
+def growing(make_app, env=None, **options):
+    return program(make_app, env, join=join, leave=leave, **options)
+
 
 on_correct_store = pytest.mark.cluster(program=growing(last_writer_wins.make_app), nodes=3)
 
