@@ -6,79 +6,37 @@ new value. No other operation can be linearized between those of a cluster. The 
 only if these conditions hold:
 
 1. Each cluster is ordered internally: no operation returns before one that must precede it is invoked.
-2. If one operation of a cluster returns before another is invoked, the cluster occupies the register in
-   between. This is its forward zone. No two forward zones overlap.
-3. Any other cluster can be linearized at a single point of its backward zone. No backward zone lies entirely
-   inside a forward zone.
+2. No two forward zones of clusters overlap.
+3. No backward zone lies entirely inside a forward zone.
 
 Checking them costs one sort of the clusters, whereas a search may try every order of concurrent operations.
+Only null may be written many times, as deletes do. `null_reads` decides its reads.
 """
 
-from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from itertools import chain, pairwise
+from itertools import chain
+from operator import attrgetter
 
 from cutheal.harness.checkers.models import cas_values, value_written
-from cutheal.harness.checkers.operation import Operation, Outcome, Value, end_of
+from cutheal.harness.checkers.null_reads import check_null_reads
+from cutheal.harness.checkers.operation import Operation, Outcome, Value
+from cutheal.harness.checkers.zones import ConflictError, ForwardZones, Zone
 
 
 def contradiction(operations: Sequence[Operation], initial_value: Value) -> tuple[Operation, ...] | None:
     """Return a few operations that cannot be linearized, or () if the history is linearizable.
 
-    Return None if this method does not apply, because an observed value was written more than once.
+    Return None if this method does not apply, because an observed value was written more than once. That
+    value may be null, unless a compare-and-set expects or writes null.
     """
     register = _Register(operations, initial_value)
     if register.is_ambiguous:
         return None
     try:
-        _check_zones(list(register.zones()))
-    except _ConflictError as conflict:
+        register.check()
+    except ConflictError as conflict:
         return register.with_causes(conflict.operations)
     return ()
-
-
-class _ConflictError(Exception):
-    """Some operations cannot be linearized together."""
-
-    def __init__(self, *operations: Operation | None) -> None:
-        self.operations = [operation for operation in operations if operation is not None]
-
-
-@dataclass(slots=True)
-class _Zone:
-    """The two operations that bound when a group can take effect. None stands for the initial write."""
-
-    returns_first: Operation | None
-    invoked_last: Operation | None
-
-    def merge(self, other: "_Zone") -> None:
-        """Add more operations to the group."""
-        if _returned(other.returns_first) < _returned(self.returns_first):
-            self.returns_first = other.returns_first
-        if _invoked(other.invoked_last) > _invoked(self.invoked_last):
-            self.invoked_last = other.invoked_last
-
-    def append(self, other: "_Zone") -> None:
-        """Add operations that must be linearized after all of the group."""
-        if _returned(other.returns_first) < _invoked(self.invoked_last):
-            raise _ConflictError(self.invoked_last, other.returns_first)
-        self.merge(other)
-
-    @property
-    def first_return(self) -> float:
-        """The position by which the group has begun to take effect."""
-        return _returned(self.returns_first)
-
-    @property
-    def last_invocation(self) -> float:
-        """The position before which the group cannot have finished taking effect."""
-        return _invoked(self.invoked_last)
-
-    @property
-    def is_forward(self) -> bool:
-        """Whether the group occupies the register for a period of time."""
-        return self.first_return < self.last_invocation
 
 
 class _Register:
@@ -87,21 +45,27 @@ class _Register:
     def __init__(self, operations: Sequence[Operation], initial_value: Value) -> None:
         self._initial_value = initial_value
         self._writers: dict[Value, Operation | None] = {initial_value: None}
-        self._reads: dict[Value, _Zone] = {}
+        self._reads: dict[Value, Zone] = {}
         self._cas_from: dict[Value, list[Operation]] = {}
         """The compare-and-sets that expect each value."""
         self._blind_writes: list[Operation] = []
         self._witnesses: dict[Value, Operation | None] = {}
         """For the value of an indeterminate write, an operation that proves that it took effect."""
+        self._deletes: list[Zone] = []
+        self._null_reads: list[Zone] = []
+        self._is_null_apart = not any(call.f == "cas" and None in cas_values(call) for call in operations)
+        """Whether null forms no cluster, so that its reads and writes are in the two lists above."""
         rewritten = set()
         indeterminate = []
         for operation in operations:
             if operation.f == "read":
                 if operation.outcome is Outcome.OK:
-                    zone = _Zone(operation, operation)
-                    self._reads.setdefault(operation.result, zone).merge(zone)
+                    self._add_read(operation)
                 continue
             value = value_written(operation)
+            if value is None and self._is_null_apart:
+                self._deletes.append(Zone.of(operation))
+                continue
             if value in self._writers:
                 rewritten.add(value)
             self._writers.setdefault(value, operation)
@@ -112,10 +76,22 @@ class _Register:
         self._add_observed_writes(indeterminate)
         self.is_ambiguous = any(value in self._reads or value in self._cas_from for value in rewritten)
 
-    def zones(self) -> Iterator[_Zone]:
-        """Yield the zone of each cluster, and check condition 1. This consumes the index."""
-        for write in (None, *self._blind_writes):
-            zone = _Zone(write, write)
+    def check(self) -> None:
+        """Raise ConflictError if the operations are not linearizable. This consumes the index."""
+        zones = list(self._zones())
+        forward = ForwardZones(zones)
+        if self._null_reads:
+            check_null_reads(zones, self._deletes, self._null_reads, forward)
+            return
+        for zone in chain(zones, self._deletes):
+            if not zone.is_forward:
+                forward.earliest_point(zone)
+
+    def _zones(self) -> Iterator[Zone]:
+        """Yield the zone of each cluster, and check condition 1."""
+        initial_write = [] if self._initial_value is None and self._is_null_apart else [None]
+        for write in (*initial_write, *self._blind_writes):
+            zone = Zone.of(write)
             value = self._initial_value if write is None else value_written(write)
             while True:
                 if reads := self._reads.pop(value, None):
@@ -125,8 +101,8 @@ class _Register:
                     break
                 cas, *rivals = successors
                 if rivals:
-                    raise _ConflictError(cas, rivals[0])
-                zone.append(_Zone(cas, cas))
+                    raise ConflictError(cas, rivals[0])
+                zone.append(Zone.of(cas))
                 value = value_written(cas)
             yield zone
         self._check_all_consumed()
@@ -143,8 +119,15 @@ class _Register:
             if operation.f in ("read", "cas"):
                 pending.append(self._writers.get(_value_observed(operation)))
             if operation.outcome is Outcome.INFO:
-                pending.append(self._witnesses[value_written(operation)])
-        return tuple(sorted(closure.values(), key=_invoked))
+                pending.append(self._witnesses.get(value_written(operation)))
+        return tuple(sorted(closure.values(), key=attrgetter("invoked")))
+
+    def _add_read(self, read: Operation) -> None:
+        zone = Zone.of(read)
+        if read.result is None and self._is_null_apart:
+            self._null_reads.append(zone)
+        else:
+            self._reads.setdefault(read.result, zone).merge(zone)
 
     def _add_write(self, operation: Operation) -> None:
         if operation.f == "cas":
@@ -169,38 +152,11 @@ class _Register:
     def _check_all_consumed(self) -> None:
         """Reject observed values that were never written, or only by a cycle of compare-and-sets."""
         for reads in self._reads.values():
-            raise _ConflictError(reads.returns_first)
+            raise ConflictError(reads.returns_first)
         for cas in chain.from_iterable(self._cas_from.values()):
             if cas.outcome is Outcome.OK:
-                raise _ConflictError(cas)
-
-
-def _check_zones(zones: list[_Zone]) -> None:
-    """Check conditions 2 and 3."""
-    forward = sorted((zone for zone in zones if zone.is_forward), key=lambda zone: zone.first_return)
-    for earlier, later in pairwise(forward):
-        if later.first_return < earlier.last_invocation:
-            raise _conflict_between(earlier, later)
-    starts = [zone.first_return for zone in forward]
-    for zone in zones:
-        if zone.is_forward:
-            continue
-        index = bisect_left(starts, zone.last_invocation) - 1
-        if index >= 0 and zone.first_return < forward[index].last_invocation:
-            raise _conflict_between(forward[index], zone)
-
-
-def _conflict_between(first: _Zone, second: _Zone) -> _ConflictError:
-    return _ConflictError(first.returns_first, first.invoked_last, second.returns_first, second.invoked_last)
+                raise ConflictError(cas)
 
 
 def _value_observed(operation: Operation) -> Value:
     return cas_values(operation)[0] if operation.f == "cas" else operation.result
-
-
-def _invoked(operation: Operation | None) -> float:
-    return -1 if operation is None else operation.invoked
-
-
-def _returned(operation: Operation | None) -> float:
-    return -1 if operation is None else end_of(operation)

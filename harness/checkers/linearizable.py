@@ -9,6 +9,7 @@ from array import array
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 
 from cutheal.harness.checkers.distinct_writes import contradiction
 from cutheal.harness.checkers.formatting import (
@@ -20,7 +21,15 @@ from cutheal.harness.checkers.formatting import (
     one_line_summary,
 )
 from cutheal.harness.checkers.linearization_search import LinearizationSearch, OrderStep
-from cutheal.harness.checkers.models import MapModel, Model, RegisterModel, State
+from cutheal.harness.checkers.models import (
+    MODELS,
+    MapModel,
+    Model,
+    RegisterModel,
+    State,
+    cas_values,
+    value_written,
+)
 from cutheal.harness.checkers.operation import BadOperation, Operation, Outcome, Value
 from cutheal.harness.checkers.verdict import Verdict
 from cutheal.output.excerpt import pluralize
@@ -36,6 +45,9 @@ MAX_STEPS_SHOWN = 12
 
 _REGISTER_MODELS = (RegisterModel, MapModel)
 """The models to which `distinct_writes` applies."""
+
+_BUILT_IN_MODELS = frozenset(map(type, MODELS.values()))
+"""Unlike a user's model, these look only at the function and the argument of an indeterminate operation."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -143,12 +155,12 @@ def check_linearizable(
             if is_out_of_time() or (limit > FIRST_PASS_STATES and counterexamples):
                 undecided.append(key)
                 continue
-            subhistory = sorted((history[index] for index in indexes[key]), key=lambda call: call.invoked)
+            subhistory = sorted((history[index] for index in indexes[key]), key=attrgetter("invoked"))
             conflict = contradiction(subhistory, model.begin) if type(model) in _REGISTER_MODELS else None
             if conflict == ():
                 continue
             # If the verdict is already known, the search only builds the counterexample.
-            search = LinearizationSearch(conflict or subhistory, model)
+            search = _search(conflict or subhistory, model)
             key_verdict = search.run(limit, (lambda: False) if conflict else is_out_of_time)
             states += search.states
             if conflict or key_verdict is Verdict.NO:
@@ -196,6 +208,27 @@ def explain_counterexample(counterexample: Counterexample) -> str:
             f"    {format_operation(operation)}" for operation in counterexample.tried[:MAX_STEPS_SHOWN]
         ]
     return "\n".join(lines)
+
+
+def _search(operations: Sequence[Operation], model: Model) -> LinearizationSearch:
+    """Return the search for one key, with the shortcuts that hold for its model."""
+    if type(model) not in _BUILT_IN_MODELS:
+        return LinearizationSearch(operations, model)
+    if type(model) in _REGISTER_MODELS:
+        operations = _without_unobserved_writes(operations)
+    # The text model appends 1 and 1.0 differently, although they are equal.
+    return LinearizationSearch(operations, model, lambda call: (call.f, repr(call.value)))
+
+
+def _without_unobserved_writes(operations: Sequence[Operation]) -> list[Operation]:
+    """Drop the indeterminate writes whose value nothing has read or expected. They need not take effect."""
+    observed = {call.result for call in operations if call.f == "read" and call.outcome is Outcome.OK}
+    observed |= {cas_values(call)[0] for call in operations if call.f == "cas"}
+    return [
+        call
+        for call in operations
+        if call.outcome is Outcome.OK or (call.f != "read" and value_written(call) in observed)
+    ]
 
 
 def _summarize(counterexample: Counterexample) -> str:

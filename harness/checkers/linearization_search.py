@@ -1,7 +1,7 @@
 """Searches for a linearization of one object's operations, with the algorithm of Wing and Gong.
 
 The search repeatedly linearizes an operation that no pending one precedes, and backtracks when none is legal.
-Four refinements make it fast enough:
+Five refinements make it fast enough:
 
 1. A configuration (the set of linearized operations plus the model's state) is explored only once, as Lowe
    proposed. The set is stored as a prefix length and a few bits for the operations after the prefix.
@@ -10,12 +10,14 @@ Four refinements make it fast enough:
    that is read late is tried late.
 4. Indeterminate operations are optional. Configurations that use fewer of them are explored first, and one
    is skipped if the same configuration was reached with a subset of them.
+5. Of indeterminate operations that are interchangeable, only the first unused one is tried.
 
 The verdict is no only if every order was tried, and unknown only if the budget ran out first.
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from heapq import heappop, heappush
 from math import inf
@@ -63,9 +65,14 @@ class _Configuration(NamedTuple):
 
 
 class LinearizationSearch:
-    """The search for one object. Its operations are in invocation order, and none of them failed."""
+    """The search for one object. Its operations are in invocation order, and none of them failed.
 
-    def __init__(self, operations: Sequence[Operation], model: Model) -> None:
+    Indeterminate operations are interchangeable if `effect_of` returns the same for them.
+    """
+
+    def __init__(
+        self, operations: Sequence[Operation], model: Model, effect_of: Callable[[Operation], Hashable] = id
+    ) -> None:
         self._model = model
         self._may_follow = getattr(model, "may_follow", None)
         """An optional method of the model that prunes dead ends. See `TextModel`."""
@@ -75,6 +82,10 @@ class LinearizationSearch:
             for operation in operations
             if operation.outcome is Outcome.INFO and not model.is_read(operation)
         ]
+        self._interchangeable: dict[Hashable, int] = defaultdict(int)
+        """For each effect, the bits of the indeterminate operations that have it."""
+        for index, operation in enumerate(self._indeterminate):
+            self._interchangeable[effect_of(operation)] |= 1 << index
         self._invoked = [operation.invoked for operation in self.successful]
         self._returned = [end_of(operation) for operation in self.successful]
         self._is_read = [model.is_read(operation) for operation in self.successful]
@@ -118,9 +129,10 @@ class LinearizationSearch:
     def _expand(self, current: _Configuration) -> None:
         """Enqueue every legal next step. The best goes last, because the newest is explored first."""
         candidates, deadline = self._candidates(current)
-        for index, operation in enumerate(self._indeterminate):
-            bit = 1 << index
-            if operation.invoked < deadline and not current.indeterminate_bits & bit:
+        for bits in self._interchangeable.values():
+            unused = bits & ~current.indeterminate_bits
+            bit = unused & -unused  # The lowest one.
+            if unused and (operation := self._indeterminate[bit.bit_length() - 1]).invoked <= deadline:
                 is_legal, state = self._model.step(current.state, operation)
                 if is_legal and state != current.state:
                     path = _Path(current.path, operation, state)

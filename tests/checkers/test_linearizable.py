@@ -18,7 +18,7 @@ from cutheal.harness.checkers import (
     check_linearizable,
 )
 from cutheal.harness.checkers.distinct_writes import contradiction
-from cutheal.harness.cli.commands.bench.check import generate_history
+from cutheal.harness.cli.commands.bench.histories import generate_history
 from tests.checkers.histories import cases, is_linearizable_by_brute_force, parse_history
 
 CALLS = {

@@ -1,26 +1,32 @@
-"""`cutheal bench check`: the linearizability checker against Porcupine, on the same generated history.
+"""`cutheal bench check`: the checkers against Porcupine, or against parsing the same generated history.
 
 Porcupine times out after 20 s. If Go is not available to build it, the baseline is to parse the file as JSON.
 """
 
-import json
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from random import Random
 
 from cutheal.harness.checkers import Operation
+from cutheal.harness.cli.commands.bench.histories import (
+    generate_history,
+    generate_transactions,
+    write_history,
+)
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal, SamplePair
 from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
+from cutheal.output.excerpt import pluralize
 
 OPERATIONS = (10_000,)
 PER_KEY, CLIENTS = 100, 20
 CROWD = 50
 """The number of clients in the hard case, which has only one key."""
+MAP_CLIENTS = 8
+EVENTS_PER_FAULT = 200
 GOAL_S = 2.0
 SEED = 1
 
@@ -35,66 +41,61 @@ sys.exit(code)
 """Runs in its own process, because a child's peak memory is never below that of its parent."""
 
 _BUILD_REAL_S = 300.0
+_FILE = "history.jsonl"
 
 _READ = "import json, sys\nfor line in open(sys.argv[1]): json.loads(line)"
 
 
 def check(run: BenchRun) -> None:
-    """Check a history with many keys for each length, and one with many clients on a single key."""
+    """Check registers with many keys for each length, and with many clients on a single key."""
+    baseline, against = _baseline(run.directory / "porcupine")
+    goal = Goal.at_most(GOAL_S, f"under {GOAL_S:g} s")
+    for total in run.sizes.operations or OPERATIONS:
+        _write(run, generate_history(Random(SEED), total, max(1, total // PER_KEY), CLIENTS))
+        what = f"{against}: {total:,} operations"
+        _compare(run, baseline, what, "register", goal if total == OPERATIONS[0] else None)
+    total = OPERATIONS[0]
+    _write(run, generate_history(Random(SEED), total, 1, CROWD))
+    _compare(
+        run, baseline, f"{against}: {total:,} operations of {CROWD} clients on one key", "register", goal
+    )
+
+
+def maps(run: BenchRun) -> None:
+    """Check maps with deletes and timeouts, on one key and on 100."""
     baseline, against = _baseline(run.directory / "porcupine")
     for total in run.sizes.operations or OPERATIONS:
-        keys = max(1, total // PER_KEY)
-        _compare_on_history(run, baseline, f"{against}: {total:,} operations", (total, keys, CLIENTS))
-    total = OPERATIONS[0]
-    _compare_on_history(
-        run, baseline, f"{against}: {total:,} operations of {CROWD} clients on one key", (total, 1, CROWD)
-    )
+        for keys in (1, 100):
+            _write(run, generate_history(Random(SEED), total, keys, MAP_CLIENTS, "map"))
+            what = f"{against}: {total:,} operations on {pluralize(keys, 'key')}"
+            _compare(run, baseline, what, "map", Goal.ratio_at_most(0.5))
 
 
-def generate_history(random: Random, total: int, keys: int, clients: int) -> Iterator[Operation]:
-    """Yield the operations of clients of registers in memory; each takes effect when it returns."""
-    state: dict[object, object] = {}
-    running: dict[int, Operation] = {}
-    begun = place = 0
-    while place < 2 * total:
-        client = random.randrange(clients)
-        if client in running:
-            done = running.pop(client)
-            if done.f == "write":
-                state[done.key] = done.value
-            yield replace(done, result=state.get(done.key), returned=place)
-        elif begun < total:
-            f, key = random.choice(("read", "write")), f"k{random.randrange(keys)}"
-            value = begun if f == "write" else None
-            running[client] = Operation(process=str(client), f=f, key=key, value=value, invoked=place)
-            begun += 1
-        else:
-            continue
-        place += 1
+def properties(run: BenchRun) -> None:
+    """Check the availability during many faults, and the isolation of transactions."""
+    baseline = [sys.executable, "-c", _READ]
+    for total in run.sizes.operations or OPERATIONS:
+        size = _write(run, generate_history(Random(SEED), total, 100, CLIENTS, "map"), EVENTS_PER_FAULT)
+        _compare(run, baseline, f"availability: {total:,} operations, {size}", "availability", None)
+        size = _write(run, generate_transactions(Random(SEED), total, CLIENTS))
+        _compare(run, baseline, f"serializable: {total:,} transactions, {size}", "serializable", None)
 
 
-def _compare_on_history(
-    run: BenchRun, baseline: Sequence[str], what: str, size: tuple[int, int, int]
-) -> None:
-    """Write a history of so many operations, keys and clients; measure processor time and memory."""
-    path = run.directory / "history.jsonl"
-    _write(path, size)
-    checker = [sys.executable, "-c", _CHECK, "check", str(path), "--model", "register", "--budget", "3600"]
-    goal = Goal.at_most(GOAL_S, f"under {GOAL_S:g} s") if size[0] == OPERATIONS[0] else None
+def _compare(run: BenchRun, baseline: Sequence[str], what: str, model: str, goal: Goal | None) -> None:
+    """Measure the CPU time and the memory for the history that `_write` has left."""
+    path = str(run.directory / _FILE)
+    checker = [sys.executable, "-c", _CHECK, "check", path, "--model", model, "--budget", "3600"]
     cases = [BenchCase(what, "s", goal), BenchCase(f"{what}: memory", "MB")]
     run.compare_all(
-        cases, lambda: zip(_resource_usage(checker), _resource_usage([*baseline, str(path)]), strict=True)
+        cases, lambda: zip(_resource_usage(checker), _resource_usage([*baseline, path]), strict=True)
     )
 
 
-def _write(path: Path, size: tuple[int, int, int]) -> None:
-    lines = [""] * 2 * size[0]
-    for done in generate_history(Random(SEED), *size):
-        assert done.returned is not None, "every generated operation returns"
-        for place, kind, value in ((done.invoked, "invoke", done.value), (done.returned, "ok", done.result)):
-            line = {"process": int(done.process), "type": kind, "f": done.f, "key": done.key, "value": value}
-            lines[place] = json.dumps(line) + "\n"
-    path.write_text("".join(lines), encoding="utf-8")
+def _write(run: BenchRun, operations: Iterable[Operation], events_per_fault: int = 0) -> str:
+    """Write the next history, and return its size for a label."""
+    path = run.directory / _FILE
+    write_history(path, operations, events_per_fault)
+    return f"{path.stat().st_size / 2**20:.1f} MB"
 
 
 def _resource_usage(command: Sequence[str]) -> SamplePair:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from cutheal.harness.cli.commands.bench.boot_time import boot
-from cutheal.harness.cli.commands.bench.check import check
+from cutheal.harness.cli.commands.bench.check import check, maps, properties
 from cutheal.harness.cli.commands.bench.client_api import api
 from cutheal.harness.cli.commands.bench.comparison import (
     compared,
@@ -61,6 +61,7 @@ BENCHES: Mapping[str, tuple[str, Callable[[BenchRun], None], int]] = {
     "hosts": ("latency and throughput in namespace mode, against the kernel", hosts, PAIRS),
     "large": ("operations with many instances, against few", large, 5),
     "libraries": ("CPU time of our HTTP clients and event loop, against libraries", libraries, PAIRS),
+    "maps": ("checking maps with deletes and timeouts, against Porcupine", maps, 3),
     "orders": ("a cut through the control API, against the call in a test", orders, PAIRS),
     "links": ("the embedded proxy, against the real Toxiproxy", links, PAIRS),
     "plugin": (
@@ -68,6 +69,7 @@ BENCHES: Mapping[str, tuple[str, Callable[[BenchRun], None], int]] = {
         plugin_overhead,
         PAIRS,
     ),
+    "properties": ("checking availability and transactions, against parsing the file", properties, 3),
     "speed": ("failover time under time dilation, against normal speed", speed, 3),
     "suite": ("a suite of tests with -n, against -n 0", suite, 3),
     "sweep": ("--cutheal-sweep as a whole and in its parts, against plain pytest", sweep, 5),
@@ -101,7 +103,7 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
     parser.add_argument("--workers", type=_counts, metavar="N,N", help="suite: values of -n, one case each")
     parser.add_argument("--tests", type=_count, metavar="N", help="suite, plugin and sweep: number of tests")
     parser.add_argument(
-        "--operations", type=_counts, metavar="N,N", help="check: history lengths, one case each"
+        "--operations", type=_counts, metavar="N,N", help="check, maps and properties: history lengths"
     )
     parser.add_argument(
         "--compare", type=Path, metavar="FILE", help="compare with the --json output of an earlier run"

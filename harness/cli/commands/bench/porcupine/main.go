@@ -1,4 +1,4 @@
-// Command porcupine judges a history of registers, as `cutheal check HISTORY --model register` does.
+// Command porcupine judges a history of reads, writes and deletes, as `cutheal check HISTORY --model map` does.
 // It is the floor of `cutheal bench check`.
 package main
 
@@ -49,6 +49,8 @@ var register = porcupine.Model{
 	Step: func(state, input, output any) (bool, any) {
 		if asked := input.(event); asked.F == "write" {
 			return true, *asked.Value
+		} else if asked.F == "delete" {
+			return true, unwritten
 		}
 		found := unwritten
 		if value := output.(event).Value; value != nil {
@@ -65,11 +67,11 @@ func read(path string) ([]porcupine.Event, error) {
 	}
 	defer file.Close()
 	running := map[int]int{}
-	var history []porcupine.Event
+	var history, indeterminate []porcupine.Event
 	for lines := json.NewDecoder(file); ; {
 		var one event
 		if err := lines.Decode(&one); err == io.EOF {
-			return history, nil
+			return append(history, indeterminate...), nil
 		} else if err != nil {
 			return nil, err
 		}
@@ -78,9 +80,13 @@ func read(path string) ([]porcupine.Event, error) {
 			kind = porcupine.CallEvent
 			running[one.Process] = len(history)
 		}
-		history = append(history, porcupine.Event{
-			ClientId: one.Process, Kind: kind, Value: one, Id: running[one.Process],
-		})
+		next := porcupine.Event{ClientId: one.Process, Kind: kind, Value: one, Id: running[one.Process]}
+		if one.Type == "info" {
+			// A write that may take effect at any time returns after everything else.
+			indeterminate = append(indeterminate, next)
+		} else {
+			history = append(history, next)
+		}
 	}
 }
 
