@@ -9,6 +9,7 @@ from cutheal.execution.clock import monotonic
 from cutheal.files.bundle_files import PRIVATE
 from cutheal.harness import checkers
 from cutheal.harness.checkers import MODELS, BadOperation, Conclusion, Finding, Operation
+from cutheal.harness.checkers.availability import RequestsByNode
 from cutheal.harness.checkers.eventual.checker import check_eventual
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.transactions import ISOLATIONS
@@ -67,15 +68,14 @@ def _check_availability(history: History, at_least: float | None) -> Conclusion:
     nodes = sorted({operation.node for operation in history.operations if operation.node})
     if not nodes or not history.faults:
         return conclude(0, [], "the history has no fault, or no operation names its node")
+    requests = RequestsByNode(history.operations)
     checked = 0
     findings: list[Finding] = []
     reasons = []
     success_rates: dict[str, float] = {}
     for fault in history.faults:
         sides = [set(side) for side in fault.facts.sides] or [{node} for node in nodes]
-        result = checkers.check_availability(
-            history.operations, sides, since_ns=fault.since_ns, until_ns=fault.until_ns, at_least=at_least
-        )
+        result = requests.check(sides, fault.since_ns, fault.until_ns, at_least)
         checked += result.checked
         during = f" during {fault.description}"
         findings += [replace(finding, what=finding.what + during) for finding in result.findings]

@@ -91,6 +91,8 @@ SCRIPTED_PREFIX = "@"
 MAX_VALUE_DEPTH = 300
 """How deeply lists and objects may be nested in a value. Much more would overflow Python's stack."""
 
+_PLAIN_TYPES = frozenset({str, int, type(None)})
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Operation:
@@ -165,6 +167,10 @@ def frozen(value: object, depth_left: int = MAX_VALUE_DEPTH) -> Value:
     Raises:
         BadOperation: The value is nested too deeply.
     """
+    if type(value) in _PLAIN_TYPES:
+        return value
+    if type(value) is list and depth_left:  # The tests below take several times as long.
+        return tuple([frozen(element, depth_left - 1) for element in value])
     if isinstance(value, bool):
         return Truth.TRUE if value else Truth.FALSE
     if not isinstance(value, Mapping | list | tuple):

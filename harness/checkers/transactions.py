@@ -10,17 +10,25 @@ Anomalies have the names that Adya (1999) gave them. The checker looks for:
 Every finding holds for all orders in which the transactions can have taken effect.
 """
 
+from array import array
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import NamedTuple
 
-from cutheal.harness.checkers import dependencies
 from cutheal.harness.checkers.cycles import short_cycles, strongly_connected_components
-from cutheal.harness.checkers.dependencies import READ, WRITE, EdgeKind, Graph, Step, Transaction, Writers
+from cutheal.harness.checkers.dependencies import Edge, EdgeKind, key_dependencies, realtime_dependencies
 from cutheal.harness.checkers.formatting import format_value, format_values
 from cutheal.harness.checkers.operation import ABSENT, Operation, Value
+from cutheal.harness.checkers.transaction_steps import (
+    READ,
+    WRITE,
+    KeyHistory,
+    Step,
+    Transaction,
+    TransactionHistory,
+)
 from cutheal.harness.checkers.verdict import Anomaly, Conclusion, Finding, conclude
 
 
@@ -50,6 +58,9 @@ CYCLE_NAMES = {
 }
 
 MAX_EVIDENCE = 10
+
+Graph = dict[int, dict[int, list[Edge]]]
+"""`graph[a][b]` has the edges from transaction number a to transaction number b, at most one of each kind."""
 
 
 class _CycleRule(NamedTuple):
@@ -90,24 +101,36 @@ def check_transactions(operations: Iterable[Operation], isolation: str = "serial
     if isolation not in ISOLATIONS:
         raise ValueError(f"isolation: expected one of {', '.join(ISOLATIONS)}, got {isolation!r}")
     level = ISOLATIONS[isolation]
-    transactions = dependencies.transactions_of(operations)
-    writers = dependencies.writers_of(transactions)
-    committed = [transaction for transaction in transactions if transaction.is_known]
+    is_strict = level >= Isolation.STRICT
+    history = TransactionHistory(operations)
 
-    findings: list[Finding] = []
-    for transaction in committed:
-        findings += _read_anomalies(transaction, writers, level)
-    findings += _incompatible_orders(committed)
-    if level >= Isolation.SNAPSHOT:
-        findings += _lost_updates(committed)
+    illegal_reads: list[Finding] = []
+    incompatible_orders: list[Finding] = []
+    lost_updates: list[Finding] = []
+    # The reasons for the edges would take most of the memory, so `_cycles` derives the few that it needs.
+    successors = [array("I") for _ in range(len(history))]
+    for of_key in history.by_key():
+        committed = of_key.committed
+        for transaction in committed:
+            illegal_reads += _read_anomalies(transaction, of_key, level)
+        incompatible_orders += _incompatible_order(committed)
+        if level >= Isolation.SNAPSHOT:
+            lost_updates += _lost_updates(of_key.key, committed)
+        for source, target, _ in key_dependencies(of_key, realtime=is_strict):
+            successors[source].append(target)
+    if is_strict:
+        for source, target, _ in realtime_dependencies(history.operations()):
+            successors[source].append(target)
+
+    illegal_reads.sort(key=lambda finding: finding.operations[-1].invoked)
+    findings = [*illegal_reads, *incompatible_orders, *lost_updates]
     # A cycle among transactions that are already reported is most likely the same bug again.
     reported = {operation for finding in findings for operation in finding.operations}
     findings += (
-        cycle for cycle in _cycles(transactions, writers, level) if not reported.issuperset(cycle.operations)
+        cycle for cycle in _cycles(history, successors, level) if not reported.issuperset(cycle.operations)
     )
-
-    has_reads = any(step.f == READ for transaction in committed for step in transaction.steps)
-    return conclude(len(committed), findings, None if has_reads else "no committed transaction read anything")
+    reason = None if history.has_reads else "no committed transaction read anything"
+    return conclude(history.committed, findings, reason)
 
 
 def _finding(kind: Anomaly, key: Value, what: str, *transactions: Transaction) -> Finding:
@@ -118,20 +141,18 @@ def _finding(kind: Anomaly, key: Value, what: str, *transactions: Transaction) -
 # ---- anomalies that reads show directly ----
 
 
-def _read_anomalies(transaction: Transaction, writers: Writers, level: Isolation) -> Iterator[Finding]:
+def _read_anomalies(transaction: Transaction, history: KeyHistory, level: Isolation) -> Iterator[Finding]:
     """Yield the anomalies in the reads of one transaction that do not depend on any other reads."""
     for index, step in enumerate(transaction.steps):
         if step.f != READ:
             continue
         if what := _internal_inconsistency(step, transaction.steps[:index], level):
             yield _finding(Anomaly.INTERNAL, step.key, what, transaction)
-        written_later = {
-            later.value for later in transaction.steps[index:] if later.f != READ and later.key == step.key
-        }
+        written_later = {later.value for later in transaction.steps[index:] if later.f != READ}
         if premature := [value for value in step.elements if value in written_later]:
             what = f"read before the same transaction wrote it: {format_values(premature)}"
             yield _finding(Anomaly.FUTURE_READ, step.key, what, transaction)
-        yield from _illegal_values(transaction, step, writers)
+        yield from _illegal_values(transaction, step, history)
 
 
 def _internal_inconsistency(read: Step, earlier_steps: Sequence[Step], level: Isolation) -> str | None:
@@ -139,8 +160,6 @@ def _internal_inconsistency(read: Step, earlier_steps: Sequence[Step], level: Is
     expected: tuple[Value, ...] = ()
     is_exact = False  # Otherwise `expected` is only a suffix of the list.
     for step in earlier_steps:
-        if step.key != read.key:
-            continue
         if step.f == WRITE:
             expected, is_exact = (step.value,), True
         elif step.f != READ:
@@ -156,22 +175,23 @@ def _internal_inconsistency(read: Step, earlier_steps: Sequence[Step], level: Is
     return f"a transaction contradicts itself: {mismatch}"
 
 
-def _illegal_values(reader: Transaction, read: Step, writers: Writers) -> Iterator[Finding]:
+def _illegal_values(reader: Transaction, read: Step, history: KeyHistory) -> Iterator[Finding]:
     """Yield findings for values in a read that are aborted, invented, duplicated or intermediate."""
     key, values = read.key, read.elements
     for value in values:
-        if (key, value) in writers.committed:
+        if value in history.writers:
             continue
-        if aborted := writers.aborted.get((key, value)):
+        if aborted := history.aborted_writers.get(value):
             yield _finding(Anomaly.G1A, key, f"G1a, aborted read: {format_value(value)}", aborted, reader)
         else:
             yield _finding(Anomaly.UNEXPECTED, key, f"read but never written: {format_value(value)}", reader)
-    if duplicates := [value for value, count in Counter(values).items() if count > 1]:
+    if len(set(values)) < len(values):
+        duplicates = [value for value, count in Counter(values).items() if count > 1]
         yield _finding(Anomaly.DUPLICATE, key, f"duplicated: {format_values(duplicates)}", reader)
 
-    writer = writers.committed.get((key, values[-1])) if values else None
+    writer = history.writers.get(values[-1]) if values else None
     if writer is not None and writer is not reader:
-        final_value = [step.value for step in writer.writes() if step.key == key][-1]
+        final_value = [step.value for step in writer.writes()][-1]
         if final_value != values[-1]:
             what = (
                 f"G1b, intermediate read: {format_value(values[-1])}, "
@@ -180,8 +200,8 @@ def _illegal_values(reader: Transaction, read: Step, writers: Writers) -> Iterat
             yield _finding(Anomaly.G1B, key, what, writer, reader)
 
 
-def _incompatible_orders(committed: Iterable[Transaction]) -> Iterator[Finding]:
-    """Yield a finding for each list that has a read that is not a prefix of its longest read."""
+def _incompatible_order(committed: Iterable[Transaction]) -> Iterator[Finding]:
+    """Yield a finding if a list has a read that is not a prefix of its longest read."""
     list_reads = [
         (transaction, step)
         for transaction in committed
@@ -189,29 +209,26 @@ def _incompatible_orders(committed: Iterable[Transaction]) -> Iterator[Finding]:
         if step.f == READ and type(step.value) is tuple
     ]
     list_reads.sort(key=lambda pair: -len(pair[1].elements))
-    longest: dict[Value, tuple[Transaction, tuple[Value, ...]]] = {}
-    reported = set()
-    for reader, step in list_reads:
-        values = step.elements
-        longest_reader, order = longest.setdefault(step.key, (reader, values))
-        if order[: len(values)] != values and step.key not in reported:
-            reported.add(step.key)
+    for reader, step in list_reads[1:]:
+        longest_reader, longest = list_reads[0]
+        values, order = step.elements, longest.elements
+        if order[: len(values)] != values:
             index = next(index for index, value in enumerate(values) if order[index] != value)
             what = (
                 f"incompatible order: reads found both {format_value(values[index])} and "
                 f"{format_value(order[index])} at index {index}"
             )
             yield _finding(Anomaly.INCOMPATIBLE_ORDER, step.key, what, reader, longest_reader)
+            return
 
 
-def _lost_updates(committed: Iterable[Transaction]) -> Iterator[Finding]:
+def _lost_updates(key: Value, committed: Iterable[Transaction]) -> Iterator[Finding]:
     """Yield a finding for each version that several transactions read and then overwrote."""
-    overwriters: dict[tuple[Value, Value], list[Transaction]] = defaultdict(list)
+    overwriters: dict[Value, list[Transaction]] = defaultdict(list)
     for transaction in committed:
-        for key in dict.fromkeys(step.key for step in transaction.writes()):
-            if versions := list(transaction.reads_before_writing(key)):
-                overwriters[key, versions[0]].append(transaction)
-    for (key, version), rivals in overwriters.items():
+        if transaction.steps[0].f == READ and any(transaction.writes()):
+            overwriters[transaction.steps[0].value].append(transaction)
+    for version, rivals in overwriters.items():
         if len(rivals) > 1:
             what = f"lost update: {len(rivals)} transactions read {format_value(version)} and then wrote"
             yield _finding(Anomaly.LOST_UPDATE, key, what, *rivals[:MAX_EVIDENCE])
@@ -220,12 +237,17 @@ def _lost_updates(committed: Iterable[Transaction]) -> Iterator[Finding]:
 # ---- cycles ----
 
 
-def _cycles(transactions: Sequence[Transaction], writers: Writers, level: Isolation) -> Iterator[Finding]:
+def _cycles(
+    history: TransactionHistory, successors: Sequence[Iterable[int]], level: Isolation
+) -> Iterator[Finding]:
     """Yield disjoint forbidden cycles, those with the fewest kinds of edges first."""
     is_strict = level >= Isolation.STRICT
-    graph = dependencies.dependency_graph(transactions, writers, realtime=is_strict)
-    components = strongly_connected_components(list(graph), lambda node: graph.get(node, ()))
-    candidates = [node for component in components for node in component]
+    # Most edges lead to later transactions, so a search that starts with the last one stays shallow.
+    components = strongly_connected_components(reversed(range(len(history))), successors.__getitem__)
+    candidates = sorted(chain.from_iterable(components))
+    if not candidates:
+        return
+    graph = _graph_among(frozenset(candidates), history, realtime=is_strict)
 
     rules = [rule for rule in _CYCLE_RULES if level >= rule.forbidden_from]
     if is_strict:
@@ -235,7 +257,20 @@ def _cycles(transactions: Sequence[Transaction], writers: Writers, level: Isolat
         for cycle in _matching_cycles(graph, candidates, rule):
             if reported.isdisjoint(cycle):
                 reported.update(cycle)
-                yield _cycle_finding([transactions[node] for node in cycle], graph, rule)
+                yield _cycle_finding(history, cycle, graph, rule)
+
+
+def _graph_among(numbers: frozenset[int], history: TransactionHistory, *, realtime: bool) -> Graph:
+    """Return the edges between these transactions, with their reasons."""
+    of_keys = (key_dependencies(of_key, realtime=realtime) for of_key in history.by_key(numbers))
+    in_real_time = realtime_dependencies(history.operations() if realtime else ())
+    graph: Graph = defaultdict(dict)
+    for source, target, edge in chain(chain.from_iterable(of_keys), in_real_time):
+        if source in numbers and target in numbers:
+            edges = graph[source].setdefault(target, [])
+            if all(existing.kind is not edge.kind for existing in edges):
+                edges.append(edge)
+    return graph
 
 
 def _matching_cycles(graph: Graph, nodes: Iterable[int], rule: _CycleRule) -> Iterator[list[int]]:
@@ -260,11 +295,13 @@ def _matching_cycles(graph: Graph, nodes: Iterable[int], rule: _CycleRule) -> It
         yield [copy // 2 for copy in cycle]
 
 
-def _cycle_finding(cycle: Sequence[Transaction], graph: Graph, rule: _CycleRule) -> Finding:
+def _cycle_finding(
+    history: TransactionHistory, cycle: Sequence[int], graph: Graph, rule: _CycleRule
+) -> Finding:
     descriptions = []
     rw_count = 0
     for number, (source, target) in enumerate(pairwise([*cycle, cycle[0]]), start=1):
-        edges = [edge for edge in graph[source.number][target.number] if edge.kind in rule.edge_kinds]
+        edges = [edge for edge in graph[source][target] if edge.kind in rule.edge_kinds]
         edge = min(edges, key=lambda edge: edge.kind)
         rw_count += edge.kind is EdgeKind.RW
         descriptions.append(edge.describe(f"T{number}", f"T{number % len(cycle) + 1}"))
@@ -273,6 +310,6 @@ def _cycle_finding(cycle: Sequence[Transaction], graph: Graph, rule: _CycleRule)
         kind=kind,
         key=ABSENT,
         what=f"{CYCLE_NAMES[kind]}: {'; '.join(descriptions)}",
-        operations=tuple(transaction.operation for transaction in cycle),
+        operations=tuple(map(history.operation, cycle)),
         is_cycle=True,
     )

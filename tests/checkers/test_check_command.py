@@ -1,11 +1,13 @@
 """The output and exit codes of `cutheal check`."""
 
 import json
+import signal
+from itertools import count
 from pathlib import Path
 
 import pytest
 
-from cutheal.harness import cli
+from cutheal.harness import checkers, cli
 from tests.pages import page
 
 STALE = str(Path(__file__).parent / "examples" / "stale-read.jsonl")
@@ -31,6 +33,7 @@ key "k1": no linearization of 3 operations exists; the longest valid order has 2
         ("staleness", 1, 'key "k1": read 0.000 s after it was overwritten:'),
         ("staleness", 1, "active faults: partition"),
         ("staleness --bound 1", 0, ""),
+        ("staleness --bound 1 --budget 0", 3, "--budget"),
         ("deletes", 3, ""),
         ("queue", 64, "process 3: "),
         ("availability --bound 90", 64, "--bound: "),
@@ -47,6 +50,18 @@ def test_each_model_and_option_gives_its_exit_code_and_message(
         exit_code = end.code
     assert exit_code == code
     assert text in "".join(capsys.readouterr())
+
+
+def test_a_checker_that_never_ends_is_inconclusive_at_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    def compute_forever(*_: object) -> None:
+        for _number in count():
+            pass
+
+    monkeypatch.setattr(checkers, "check_deletes", compute_forever)
+    handler, has_timer = signal.getsignal(signal.SIGALRM), any(signal.getitimer(signal.ITIMER_REAL))
+    assert cli.main(["check", STALE, "--model", "deletes", "--budget", "0.05"]) == 3
+    assert signal.getsignal(signal.SIGALRM) is handler
+    assert any(signal.getitimer(signal.ITIMER_REAL)) == has_timer
 
 
 def test_the_manual_shows_the_real_output() -> None:

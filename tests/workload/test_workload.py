@@ -28,9 +28,9 @@ from cutheal import (
     read_history,
 )
 from cutheal.harness.checkers import MODELS, Outcome, check_acknowledged, check_linearizable
-from cutheal.harness.checkers.dependencies import transactions_of
 from cutheal.harness.checkers.history import Call, HistoryWriter, Json
 from cutheal.harness.checkers.model_registry import check_history
+from cutheal.harness.checkers.transaction_steps import steps_of
 from cutheal.harness.cluster.checks.check_plan import plan_for, scale_plan
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.workload.call_generator import CallGenerator
@@ -250,7 +250,7 @@ def test_the_default_transaction_workload_adds_clients_and_rotates_full_lists(tm
     ):
         wait_for("some work", lambda: work.acknowledged, lambda done: done > 400, 60)
     history = read_history(tmp_path / "history.jsonl")
-    lists = {str(step.key) for one in transactions_of(history.operations) for step in one.steps}
+    lists = {str(step.key) for one in history.operations for step in steps_of(one)}
     assert {key.partition("/")[2] for key in lists} >= {"1", "2"}
     assert len({int(one.process) % plan.clients for one in history.operations}) > plan.begin_with
     assert check_history("serializable", history).verdict is Verdict.YES

@@ -37,6 +37,7 @@ _PROCESS_TYPES = (int, str)
 """These are compared with `type()`, because `isinstance` would accept True as an integer."""
 
 _HASHABLE_TYPES = frozenset({str, int, type(None), type(ABSENT)})
+_RECENT_PARTS_MAX = 10_000
 _INPUT_ERRORS = (BadOperation, OverflowError, RecursionError)
 
 Event = Mapping[str, Json]
@@ -90,6 +91,7 @@ class HistoryBuilder:
         self._pending: dict[str | int, int] = {}
         """The row of each incomplete operation, by its process or by the index of its interval."""
         self._interned_keys: dict[Value, Value] = {}
+        self._recent_parts: dict[Value, Value] = {}
         self._unreplicated_rows: list[int] = []
         self._index = -1
         self._time_ns = 0
@@ -203,7 +205,7 @@ class HistoryBuilder:
                 f"process {process} invokes {f!r} while its operation at index {pending_index} is pending; "
                 "complete that one first, with info if its outcome is unknown"
             )
-        key, value = self._key(event), _hashable_field(event, "value")
+        key, value = self._key(event), self._value(f, event)
         has_key = key is not ABSENT
         if has_key != self._has_keys and self.operations:
             raise BadOperation("key: expected in each operation or in none")
@@ -227,7 +229,7 @@ class HistoryBuilder:
             )
         result = None
         if outcome is Outcome.OK:
-            result = _hashable_field(event, "value")
+            result = self._value(f, event)
             self._all_values_are_pairs = self._all_values_are_pairs and _is_pair(result)
         self.operations.complete(row, outcome, result, index=self._index, time_ns=self._time_ns)
         if "node" in event or "error" in event:
@@ -236,6 +238,23 @@ class HistoryBuilder:
             self.operations.set_served_by(row, sys.intern(str(event["served_by"])))
         if event.get("unreplicated") is True:
             self._unreplicated_rows.append(row)
+
+    def _value(self, f: str, event: Event) -> Value:
+        value: Value = _hashable_field(event, "value")
+        if f != "txn":
+            return value
+        if len(self._recent_parts) > _RECENT_PARTS_MAX:
+            self._recent_parts.clear()
+        return self._shared(value)
+
+    def _shared(self, value: Value) -> Value:
+        """Reuse the equal parts of recent transactions, whose keys, steps and elements repeat many times."""
+        if type(value) is tuple:
+            known = self._recent_parts.get(value)
+            if known is not None:
+                return known
+            value = tuple(map(self._shared, value))
+        return self._recent_parts.setdefault(value, value)
 
     def _key(self, event: Event) -> Value:
         key = _hashable_field(event, "key")

@@ -37,11 +37,15 @@ from cutheal.harness.checkers.verdict import explain_finding
 from cutheal.harness.cli.commands import output
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cli.commands.search_arguments import parse_duration
+from cutheal.harness.cli.commands.time_limit import time_limit
 from cutheal.outcomes.errors import CuthealError
 from cutheal.output.excerpt import pluralize, printable
 
 SAMPLE_SIZE = 1000
 """How many operations are examined to suggest another model."""
+
+SEARCH_GRACE_REAL_S = 0.5
+"""A linearizability search stops by itself at the budget, and gets this long to report what it has found."""
 
 EXIT_CODES = {
     Verdict.YES: ExitCode.OK,
@@ -56,7 +60,7 @@ code is 0 if the history is valid, 1 if it is not, and 3 if that is unknown."""
 
 
 class BudgetSpentError(CuthealError):
-    """The time limit was reached while the history was still being read."""
+    """The time limit was reached before the history had been read and checked."""
 
 
 class _Output(NamedTuple):
@@ -125,7 +129,7 @@ def _run(arguments: argparse.Namespace) -> int:
         return _check(arguments)
     except MemoryError:
         output.print_diagnostic(
-            f"{arguments.history}: out of memory; a history needs about as much memory as its file size"
+            f"{arguments.history}: out of memory; a history needs up to three times as much as its file"
         )
         return ExitCode.DIED
     except (BadHistory, BrokenPipeError):
@@ -147,10 +151,13 @@ def _check(arguments: argparse.Namespace) -> int:
         if is_out_of_time(f"reading line {line_number:,}"):
             raise BudgetSpentError(f"only {line_number:,} lines were read in {arguments.budget:g} s")
 
+    limit_s = arguments.budget + (SEARCH_GRACE_REAL_S if arguments.model in MODELS else 0)
+    too_slow = BudgetSpentError(f"the history was not checked in {arguments.budget:g} s")
     with output.Progress() as progress:
         try:
-            history = reader.read_history(_find_history(arguments.history), watch_reading)
-            verdict, document, text = _check_history(arguments, history, is_out_of_time)
+            with time_limit(limit_s, too_slow):
+                history = reader.read_history(_find_history(arguments.history), watch_reading)
+                verdict, document, text = _check_history(arguments, history, is_out_of_time)
         except BudgetSpentError as error:
             verdict, document, text = _unchecked_output(f"{error}; try a larger --budget", history)
     if history.is_torn:

@@ -40,7 +40,7 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         metavar="MODEL",
         help="check the histories against this model of `cutheal check` (default: the first that fits)",
     )
-    budget_help = "time limit for checking each history, such as 90s or 5m (default: 60s)"
+    budget_help = "time limit for each linearizability search, such as 90s or 5m (default: 60s)"
     add_budget(parser, budget_help, BUDGET_REAL_S, parse_duration)
     add_json(parser)
     parser.set_defaults(run=_run, mistakes=(NoBundle, BadResultsFile, BadHistory, BadOperation))
