@@ -223,6 +223,7 @@ class Durable(Replica):
         """Replica's own initialization is left out, because it creates the journal."""
         self.name = node.name
         self.links = dict(node.links)
+        self.former = set()
         self.lock = threading.RLock()
         self.directory = Path(node.data_dir)
         self.storage = self.Files(self.directory)
