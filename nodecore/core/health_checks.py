@@ -1,6 +1,6 @@
 """Schedules the active health checks of persistent instances, and evaluates their results (R19)."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from msgspec import Struct, field
 
@@ -63,17 +63,18 @@ class HealthChecker(Struct):
     _last_probe_id: int = 0
     deadlines: DeadlineQueue = field(default_factory=DeadlineQueue)
 
-    def track(self, key: str, now: float) -> None:
-        """Start and stop checks after the list under a key, or its owner, has changed."""
-        stored = self._persistent_view.get(key)
-        instances = stored.instances if stored is not None and self._members.owns(service_of(key)) else ()
-        previous = self._states.pop(key, {})
-        states: dict[InstanceId, CheckState] = {}
-        for instance in instances:
-            identity = instance.identity
-            states[identity] = previous.get(identity) or self._schedule_first(key, identity, now)
-        for identity, state in previous.items():
-            if identity not in states:
+    def track(self, key: str, now: float, changed: Collection[InstanceId] | None = None) -> None:
+        """Start and stop checks after a change of a key's owner, of its list, or only of these instances."""
+        stored = self._persistent_view.get(key) if self._members.owns(service_of(key)) else None
+        states = self._states.pop(key, {})
+        if changed is None or stored is None or not states:
+            stored = stored or records.Instances()
+            changed = [*states, *(instance.identity for instance in stored.instances)]
+        for identity in changed:
+            is_listed = stored.find(identity) is not None
+            if is_listed and identity not in states:
+                states[identity] = self._schedule_first(key, identity, now)
+            elif not is_listed and (state := states.pop(identity, None)):
                 self.deadlines.cancel(state.name)
                 del self._states_by_name[state.name]
         if states:

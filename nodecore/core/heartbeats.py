@@ -5,7 +5,7 @@ from collections.abc import Callable
 from msgspec import Struct, field
 
 from cutheal.nodecore.core.model.datum_keys import service_of
-from cutheal.nodecore.core.model.records import InstanceId, Instances
+from cutheal.nodecore.core.model.records import InstanceChanges, InstanceId, Instances
 from cutheal.nodecore.core.timers import DeadlineQueue
 
 
@@ -30,6 +30,19 @@ class Heartbeats(Struct):
         self._last_beats[key] = {
             instance.identity: previous.get(instance.identity, now) for instance in instances.instances
         }
+        self.deadlines.schedule(key, now)
+
+    def track_changes(self, key: str, instances: Instances, changes: InstanceChanges, now: float) -> None:
+        """Like `track`, for a list in which nothing else has changed."""
+        times = self._last_beats.get(key)
+        if times is None or not self._owns(service_of(key)):
+            self.track(key, instances, now)
+            return
+        for identity, instance in changes.items():
+            if instance is None:
+                times.pop(identity, None)
+            else:
+                times.setdefault(identity, now)
         self.deadlines.schedule(key, now)
 
     def forget(self, key: str) -> None:

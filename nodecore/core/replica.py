@@ -20,6 +20,7 @@ from cutheal.nodecore.core.model.versioned_list import (
     EMPTY_LIST,
     ZERO_VERSION,
     Entry,
+    Version,
     VersionedList,
     without_tombstones,
     written_after,
@@ -30,7 +31,8 @@ from cutheal.nodecore.core.store import DatumStore
 class Replica(Struct):
     """Holds the versioned lists, and keeps the store, the digests and the heartbeats in step with them.
 
-    Every change goes through `store_list`, which notifies listeners exactly once and in order (R7).
+    Every change goes through `store_list` or `_store_entries`, which notify listeners exactly once and in
+    order (R7).
     """
 
     _effects: EffectBuffer
@@ -42,8 +44,8 @@ class Replica(Struct):
     _merges_owed: list[str]
     """The members whose snapshots this node still has to merge (R14)."""
     _lists: dict[str, VersionedList] = field(default_factory=dict)
-    _collectable_keys: dict[str, None] = field(default_factory=dict)
-    """The keys that have tombstones or expired entries, as an ordered set."""
+    _collectable_keys: dict[str, int] = field(default_factory=dict)
+    """The keys that have tombstones or expired entries, with the number of entries that are not listed."""
     digests: DigestTable = field(default_factory=DigestTable)
     settled: int = 0
     """The version number up to which all members have every write."""
@@ -68,24 +70,22 @@ class Replica(Struct):
         """Add instances, replacing those with the same identities."""
         version = self.clock.next(now)
         written = {instance.identity: Entry(version, instance) for instance in instances}
-        current = self.versions(key)
         if self._merges_by_instance or self._merges_owed:
-            updated = replace(current, entries={**current.entries, **written}, filled=version)
-        else:
-            # Deleting the list and writing it again at one version makes it override all earlier writes.
-            rewritten = {
-                identity: replace(entry, version=version)
-                for identity, entry in current.entries.items()
-                if entry.is_listed
-            }
-            updated = VersionedList(entries=rewritten | written, filled=version, deleted=version)
-        self.store_list(key, updated, now)
+            self._store_entries(key, written, version, now)
+            return
+        # Deleting the list and writing it again at one version makes it override all earlier writes.
+        rewritten = {
+            identity: replace(entry, version=version)
+            for identity, entry in self.versions(key).entries.items()
+            if entry.is_listed
+        }
+        self.store_list(key, VersionedList(entries=rewritten | written, filled=version, deleted=version), now)
 
     def deregister(self, key: str, identity: InstanceId, now: float) -> None:
         """Write a tombstone for an instance, even if it has not reached this node yet."""
         current = self.versions(key)
         tombstone = Entry(self.clock.next(now), None)
-        self.store_list(key, replace(current, entries={**current.entries, identity: tombstone}), now)
+        self._store_entries(key, {identity: tombstone}, current.filled, now)
 
     def replace_list(self, key: str, record: records.Record, now: float) -> None:
         """Replace a list with an unversioned one. The differences are recorded as new writes."""
@@ -112,25 +112,17 @@ class Replica(Struct):
     def update_liveness(self, key: str, changes: Mapping[InstanceId, Instance | None], now: float) -> None:
         """Change the health of instances, or expire those that map to None. Their versions stay the same."""
         current = self.versions(key)
-        entries = dict(current.entries)
+        entries = {}
         for identity, instance in changes.items():
-            before = entries[identity]
+            before = current.entries[identity]
             entries[identity] = Entry(before.version, instance or before.instance, expired=instance is None)
-        self.store_list(key, replace(current, entries=entries), now)
+        self._store_entries(key, entries, current.filled, now)
 
     def store_list(self, key: str, versions: VersionedList, now: float) -> None:
         """Store a versioned list and notify the listeners. A key of an unregistered type is ignored."""
         if self.store.resource_of(key) is None:
             return
-        if versions == EMPTY_LIST:
-            self._lists.pop(key, None)
-        else:
-            self._lists[key] = versions
-        self.digests.update(key, versions)
-        if versions.deleted > ZERO_VERSION or not all(entry.is_listed for entry in versions.entries.values()):
-            self._collectable_keys[key] = None
-        else:
-            self._collectable_keys.pop(key, None)
+        self._set_versions(key, versions, _count_unlisted(versions.entries.values()))
         if versions.exists and self.store.put(key, versions.listed_instances()):
             stored = self.instances(key) or Instances()
             self.heartbeats.track(key, stored, now)
@@ -139,6 +131,37 @@ class Replica(Struct):
             self.heartbeats.forget(key)
             self._effects.add(events.Notify(key, events.KeyChange.DELETE, None))
             self._effects.log("info", "service_removed", key=key)
+
+    def _store_entries(
+        self, key: str, entries: Mapping[InstanceId, Entry], filled: Version, now: float
+    ) -> None:
+        """Like `store_list`, for a list with these entries replaced. The other entries are not read."""
+        current = self.versions(key)
+        versions = replace(current, entries={**current.entries, **entries}, filled=filled)
+        if not (current.exists and versions.exists):
+            self.store_list(key, versions, now)
+            return
+        replaced = (current.entries[identity] for identity in entries if identity in current.entries)
+        unlisted = self._collectable_keys.get(key, 0) - _count_unlisted(replaced)
+        self._set_versions(key, versions, unlisted + _count_unlisted(entries.values()))
+        changes = {
+            identity: entry.instance if entry.is_listed else None for identity, entry in entries.items()
+        }
+        if self.store.change(key, changes):
+            stored = self.instances(key) or Instances()
+            self.heartbeats.track_changes(key, stored, changes, now)
+            self._effects.add(events.Notify(key, events.KeyChange.CHANGE, stored))
+
+    def _set_versions(self, key: str, versions: VersionedList, unlisted: int) -> None:
+        if versions == EMPTY_LIST:
+            self._lists.pop(key, None)
+        else:
+            self._lists[key] = versions
+        self.digests.update(key, versions)
+        if versions.deleted > ZERO_VERSION or unlisted:
+            self._collectable_keys[key] = unlisted
+        else:
+            self._collectable_keys.pop(key, None)
 
     def without_stale_writes(self, key: str, versions: VersionedList, *, is_requested: bool) -> VersionedList:
         """Return a member's list without the writes that must not be accepted anymore.
@@ -186,3 +209,7 @@ class Replica(Struct):
         self._reset_number = self.clock.max_number
         for key in list(self._lists):
             self.store_list(key, EMPTY_LIST, 0.0)
+
+
+def _count_unlisted(entries: Iterable[Entry]) -> int:
+    return sum(not entry.is_listed for entry in entries)

@@ -24,7 +24,7 @@ class ResourceType(Struct, frozen=True, kw_only=True):
     service_of: Callable[[str], str]
     """Returns the name from which a key's owner is computed."""
     process: Callable[[Instances], Instances]
-    """Normalizes a list before it is stored."""
+    """Normalizes a whole list before it is stored. The result is in canonical order."""
     checksum: Callable[[Instances], str]
     """Returns the checksum that verification compares."""
     change_message: Callable[[tuple[records.Datum, ...]], messages.PeerMessage]
@@ -90,6 +90,15 @@ class DatumStore:
         if before is None:
             self._sorted_keys = None
         self._data[key] = after
+        self._checksums.pop(key, None)
+        return True
+
+    def change(self, key: str, changes: records.InstanceChanges) -> bool:
+        """Change some instances of a stored list. Return whether the store has changed."""
+        before = self._data[key]
+        self._data[key] = before.with_changes(changes)
+        if self._data[key] is before:
+            return False
         self._checksums.pop(key, None)
         return True
 

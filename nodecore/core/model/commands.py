@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from cutheal.nodecore.core.model.records import Record, SwitchDomain
+from cutheal.nodecore.core.model.records import InstanceId, Record, SwitchDomain
 
 INSTANCES_GROUP = "naming_persistent_service"
 METADATA_GROUP = "naming_service_metadata"
@@ -87,6 +87,8 @@ class Applied(Struct, frozen=True, kw_only=True):
     """The new record for each changed key, or None if the key was removed."""
     value: Record | None = None
     """The result for the client."""
+    instances: tuple[InstanceId, ...] | None = None
+    """If a list has changed in no other instances than these, their identities."""
 
 
 CommandOutcome = Applied | Rejected

@@ -12,7 +12,7 @@ from msgspec import Struct
 from cutheal.nodecore.core.model import answers, commands, operations
 from cutheal.nodecore.core.model.check_results import CheckFinding
 from cutheal.nodecore.core.model.messages import CallFailure, PeerAnswer, PeerMessage
-from cutheal.nodecore.core.model.records import Checker, Metadata, Record
+from cutheal.nodecore.core.model.records import Checker, InstanceId, Metadata, Record
 from cutheal.nodecore.core.model.subscriber import Subscriber
 
 
@@ -72,6 +72,8 @@ class RecordsApplied(Struct, frozen=True):
     """The CP protocol has applied a command that changed these keys. None means a key was removed."""
 
     changed: tuple[tuple[str, commands.GroupRecord | None], ...]
+    instances: tuple[InstanceId, ...] | None = None
+    """If a list has changed in no other instances than these, their identities."""
 
 
 class RecordsRestored(Struct, frozen=True, kw_only=True):

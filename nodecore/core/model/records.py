@@ -3,7 +3,10 @@
 Field names are stored in Raft logs and sent between nodes, so they must not change.
 """
 
+from bisect import bisect_left
+from collections.abc import Mapping
 from enum import StrEnum
+from operator import attrgetter
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -59,14 +62,38 @@ PATCHABLE_FIELDS = tuple(name for name in Instance.__struct_fields__ if name not
 """The fields of an `Instance` that a client may change with PATCH /instance."""
 
 
+InstanceChanges = Mapping[InstanceId, Instance | None]
+"""The new value of some instances of a list. None removes one."""
+
+_IDENTITY = attrgetter("ip", "port", "cluster")
+
+
 class Instances(Struct, frozen=True):
-    """All instances of one service. This is the unit that Distro replicates."""
+    """All instances of one service. This is the unit that Distro replicates.
+
+    The methods need the canonical order, by identity, which every stored list has.
+    """
 
     instances: tuple[Instance, ...] = ()
 
     def find(self, identity: InstanceId) -> Instance | None:
         """Return the instance with this identity, or None if there is none."""
-        return next((instance for instance in self.instances if instance.identity == identity), None)
+        index = bisect_left(self.instances, identity, key=_IDENTITY)
+        return next(
+            (found for found in self.instances[index : index + 1] if found.identity == identity), None
+        )
+
+    def with_changes(self, changes: InstanceChanges) -> "Instances":
+        """Return the changed list, or this very object if it has those values. No other instance is read."""
+        differences = {identity: new for identity, new in changes.items() if self.find(identity) != new}
+        if not differences:
+            return self
+        instances = list(self.instances)
+        for identity, new in differences.items():
+            index = bisect_left(instances, identity, key=_IDENTITY)
+            is_listed = index < len(instances) and instances[index].identity == identity
+            instances[index : index + is_listed] = [] if new is None else [new]
+        return Instances(tuple(instances))
 
 
 class CheckerKind(StrEnum):

@@ -1,5 +1,7 @@
 """Updates a node's components with the records that the CP protocol has applied or restored."""
 
+from collections.abc import Collection
+
 from cutheal.nodecore.core.model import commands, events
 from cutheal.nodecore.core.model.datum_keys import (
     SWITCH_KEY,
@@ -10,14 +12,14 @@ from cutheal.nodecore.core.model.datum_keys import (
     persistent_key,
     service_of,
 )
-from cutheal.nodecore.core.model.records import Instances, Service
+from cutheal.nodecore.core.model.records import InstanceId, Instances, Service
 from cutheal.nodecore.core.parts import NodeParts
 
 
 def on_records_applied(parts: NodeParts, event: events.RecordsApplied, now: float) -> None:
     """Handle an applied command. It never affects an ephemeral list (R25)."""
     for key, record in event.changed:
-        _apply_record(parts, key, record, now)
+        _apply_record(parts, key, record, now, event.instances)
 
 
 def on_records_restored(parts: NodeParts, event: events.RecordsRestored, now: float) -> None:
@@ -32,11 +34,18 @@ def on_records_restored(parts: NodeParts, event: events.RecordsRestored, now: fl
         _apply_record(parts, key, snapshot.get(key), now)
 
 
-def _apply_record(parts: NodeParts, key: str, record: commands.GroupRecord | None, now: float) -> None:
+def _apply_record(
+    parts: NodeParts,
+    key: str,
+    record: commands.GroupRecord | None,
+    now: float,
+    instances: Collection[InstanceId] | None = None,
+) -> None:
     if is_persistent(key):
         service = parts.services.metadata_for_key(key)
-        parts.persistent_view.apply(key, record if isinstance(record, Instances) else None, service.unchecked)
-        parts.health_checker.track(key, now)
+        listed = record if isinstance(record, Instances) else None
+        parts.persistent_view.apply(key, listed, service.unchecked, instances)
+        parts.health_checker.track(key, now, instances)
     elif key == SWITCH_KEY:
         changed = record if isinstance(record, commands.ChangedSwitches) else commands.ChangedSwitches()
         parts.switches.apply_cluster_wide(changed)

@@ -36,10 +36,16 @@ class PersistentView(Struct):
         """Return an instance, or None if it does not exist."""
         return (self._lists.get(key) or Instances()).find(identity)
 
-    def apply(self, key: str, record: Instances | None, unchecked: Collection[str]) -> None:
+    def apply(
+        self,
+        key: str,
+        record: Instances | None,
+        unchecked: Collection[str],
+        changed: Collection[InstanceId] | None = None,
+    ) -> None:
         """Store a list that CP has applied, or remove it for None.
 
-        `unchecked` names clusters without checks.
+        `unchecked` names clusters without checks. `changed` may name the only instances that differ.
         """
         if record is None:
             self.replicated.pop(key, None)
@@ -48,24 +54,23 @@ class PersistentView(Struct):
                 self._effects.add(events.Notify(key, events.KeyChange.DELETE, None))
             return
         self.replicated[key] = record
-        # An instance keeps its current health, unless its cluster is unchecked.
-        health = {
-            instance.identity: instance.healthy for instance in (self._lists.get(key) or record).instances
-        }
-        health |= {
-            instance.identity: instance.healthy if instance.said_healthy is None else instance.said_healthy
-            for instance in record.instances
-            if instance.cluster in unchecked
-        }
-        instances = [
-            replace(instance, healthy=health.get(instance.identity, instance.healthy))
-            for instance in record.instances
-        ]
-        checked = self._checked.pop(key, {})
-        self._checked[key] = {
-            instance.identity: None for instance in instances if instance.identity in checked
-        }
-        self._store(key, Instances(tuple(instances)))
+        current = self._lists.get(key)
+        changes: dict[InstanceId, records.Instance | None]
+        if changed is None or current is None:
+            current = current or Instances()
+            changes = {instance.identity: None for instance in current.instances}
+            changes |= {instance.identity: instance for instance in record.instances}
+        else:
+            changes = {identity: record.find(identity) for identity in changed}
+        checked = self._checked.setdefault(key, {})
+        for identity, instance in changes.items():
+            if instance is None:
+                checked.pop(identity, None)
+            elif instance.cluster not in unchecked:
+                changes[identity] = replace(instance, healthy=(current.find(identity) or instance).healthy)
+            elif instance.said_healthy is not None:
+                changes[identity] = replace(instance, healthy=instance.said_healthy)
+        self._store(key, current.with_changes(changes))
 
     def known_health(self, key: str) -> tuple[tuple[InstanceId, bool], ...]:
         """Return the health of those instances under a key that have a check result."""
@@ -83,15 +88,9 @@ class PersistentView(Struct):
         if instance is None:
             return
         self._checked[key][identity] = None
-        if instance.healthy is not healthy:
-            instances = self._lists[key].instances
-            changed = tuple(
-                replace(other, healthy=healthy) if other.identity == identity else other
-                for other in instances
-            )
-            self._store(key, Instances(changed))
+        self._store(key, self._lists[key].with_changes({identity: replace(instance, healthy=healthy)}))
 
     def _store(self, key: str, instances: Instances) -> None:
-        if self._lists.get(key) != instances:
+        if self._lists.get(key) is not instances:
             self._lists[key] = instances
             self._effects.add(events.Notify(key, events.KeyChange.CHANGE, instances))

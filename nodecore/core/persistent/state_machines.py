@@ -91,28 +91,23 @@ class PersistentLists(GroupRecords[Instances]):
 
     def _register(self, key: str, given: Instances) -> CommandOutcome:
         """Add instances. The health that an operator has set survives a new registration."""
-        operator_health = {
-            instance.identity: instance.said_healthy for instance in (self.get(key) or Instances()).instances
-        }
-        registered = [
-            replace(instance, said_healthy=operator_health.get(instance.identity))
-            for instance in given.instances
-        ]
+        stored = self.get(key) or Instances()
+        registered = []
+        for instance in given.instances:
+            earlier = stored.find(instance.identity)
+            registered.append(replace(instance, said_healthy=earlier.said_healthy if earlier else None))
         return self._put(key, registered)
 
     def _deregister(self, key: str, given: Instances) -> CommandOutcome:
         """Remove instances. As in Nacos, an empty list remains, and so does the service."""
-        stored = self.get(key)
-        if stored is None:
+        if self.get(key) is None:
             return Applied()
-        removed = {instance.identity for instance in given.instances}
-        kept = tuple(instance for instance in stored.instances if instance.identity not in removed)
-        return self._store(key, canonical(Instances(kept)))
+        return self._change(key, {instance.identity: None for instance in given.instances})
 
     def _patch(self, command: LogCommand, given: Instances) -> CommandOutcome:
-        stored = {
-            instance.identity: instance for instance in (self.get(command.key) or Instances()).instances
-        }
+        listed = self.get(command.key) or Instances()
+        found = filter(None, (listed.find(instance.identity) for instance in given.instances))
+        stored = {instance.identity: instance for instance in found}
         missing = next((instance for instance in given.instances if instance.identity not in stored), None)
         if missing is not None:
             location = (
@@ -144,8 +139,11 @@ class PersistentLists(GroupRecords[Instances]):
         return self._put(command.key, changed, Instances(changed))
 
     def _put(self, key: str, instances: Iterable[records.Instance], value: Record | None = None) -> Applied:
-        stored = (self.get(key) or Instances()).instances
-        return self._store(key, canonical(Instances((*stored, *instances))), value)
+        return self._change(key, {instance.identity: instance for instance in instances}, value)
+
+    def _change(self, key: str, changes: records.InstanceChanges, value: Record | None = None) -> Applied:
+        changed = (self.get(key) or Instances()).with_changes(changes)
+        return replace(self._store(key, changed, value), instances=tuple(changes))
 
 
 class ServiceRecords(GroupRecords[Service]):
