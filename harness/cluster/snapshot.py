@@ -18,6 +18,7 @@ from cutheal.harness.machine.waits.watchdog import TimedCalls
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.network.modes import require_switch
 from cutheal.harness.plan.group import Part
+from cutheal.harness.programs.data_view import with_fields
 from cutheal.harness.programs.protocol import Capability, View
 from cutheal.output.excerpt import excerpt, excerpt_of_lines, wrap_long_lines
 from cutheal.output.stacks import describe_blocked
@@ -154,7 +155,7 @@ def take_snapshot(roster: Roster, *, in_full: bool = False, lists_keys: bool = T
     differences += log_differences(views)
     for name, view in views.items():
         if not lists_keys and isinstance(view, View):
-            views[name] = replace(view, lines=view.status_lines or view.lines)
+            views[name] = with_fields(view, lines=view.status_lines or view.lines)
     return ClusterReport(
         nodes=tuple(_node_report(node, views, roster, with_metrics=in_full) for node in roster.nodes),
         agents=tuple(_endpoint_report(client, client.instance, ()) for client in roster.clients),

@@ -2,7 +2,6 @@
 
 from contextlib import AbstractContextManager
 from contextvars import ContextVar
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +18,7 @@ from cutheal.harness.machine.processes import Exit, Process
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.processes.process_fault import ProcessFault
 from cutheal.harness.nodecore_program.node_members import NodecoreNodeMembers
+from cutheal.harness.programs.data_view import with_fields
 from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import Program, View
 from cutheal.harness.resolver.clusters import Description
@@ -384,7 +384,7 @@ class Node(NodecoreNodeMembers):
         self.state.client.close()
 
     def _in_group(self, view: View) -> View:
-        return replace(view, cluster=family) if (family := self.state.spec.family) else view
+        return with_fields(view, cluster=family) if (family := self.state.spec.family) else view
 
     def _notify_watchers(self) -> None:
         for watcher in self.watchers:

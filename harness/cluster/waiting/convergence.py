@@ -1,12 +1,13 @@
 """Decides whether the nodes of a cluster have converged, and describes how they differ if they have not."""
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from functools import reduce
 from operator import and_
 
 from msgspec import Struct, field
 
+from cutheal.harness.programs.data_snapshot import is_pickled, keys_in_doubt
 from cutheal.harness.programs.protocol import LogView, View, have_equal_data
 from cutheal.harness.programs.values import entries_of
 from cutheal.output.excerpt import excerpt_of_lines, excerpts_at_difference, pluralize
@@ -25,13 +26,19 @@ class DataDifference(str):  # noqa: SLOT000 - a string cannot have slots of its 
     key: str
 
 
+class _Unexplained(str):  # noqa: SLOT000 - it is a marker
+    """A key that may differ, while at least one such key does. `DisagreementAges.explain` replaces it."""
+
+
 def _difference(key: str, description: str) -> DataDifference:
     line = DataDifference(f"{key}: {description}")
     line.key = key
     return line
 
 
-def disagreements(views: NodeViews, members: Mapping[str, str], *, as_one_group: bool = False) -> list[str]:
+def disagreements(
+    views: NodeViews, members: Mapping[str, str], *, as_one_group: bool = False, explains: bool = True
+) -> list[str]:
     """Return one line for everything that keeps the nodes from having converged.
 
     The nodes have converged when each of them responds, is ready, considers all members healthy (if its view
@@ -41,8 +48,10 @@ def disagreements(views: NodeViews, members: Mapping[str, str], *, as_one_group:
         views: The view of every node that should be running.
         members: The advertised address of each of those nodes, by name.
         as_one_group: Whether the data of nodes with different programs is compared too.
+        explains: If False, the line for a value of `data=` is only its key, which is far cheaper.
     """
-    return state_disagreements(views, members) + data_disagreements(views, as_one_group=as_one_group)
+    of_data = data_disagreements(views, as_one_group=as_one_group, explains=explains)
+    return state_disagreements(views, members) + of_data
 
 
 def state_disagreements(views: NodeViews, members: Mapping[str, str]) -> list[str]:
@@ -59,14 +68,14 @@ def state_disagreements(views: NodeViews, members: Mapping[str, str]) -> list[st
     return lines
 
 
-def data_disagreements(views: NodeViews, *, as_one_group: bool) -> list[str]:
+def data_disagreements(views: NodeViews, *, as_one_group: bool, explains: bool = True) -> list[str]:
     """Return one line for each key whose value differs between the nodes whose data has been read."""
     # The nodes may form several independent clusters, and only those of the same one must agree.
     groups: dict[str, dict[str, View]] = defaultdict(dict)
     for name, view in views.items():
         if isinstance(view, View) and (view.ready or view.digest is not None):
             groups["" if as_one_group else view.cluster][name] = view
-    return [line for peers in groups.values() for line in _differing_views(peers)]
+    return [line for peers in groups.values() for line in _differing_views(peers, explains=explains)]
 
 
 def _why_not_ready(view: View) -> str:
@@ -97,12 +106,11 @@ def logs_by_group(views: NodeViews) -> dict[str, dict[str, LogView]]:
     return groups
 
 
-def _differing_views(views: Mapping[str, View]) -> list[str]:
+def _differing_views(views: Mapping[str, View], *, explains: bool) -> list[str]:
     details = {name: view.details for name, view in views.items() if view.details is not None}
-    data = {name: view.data for name, view in views.items()}
     if len(details) == len(views) and (detailed := _differences_by_key(details)):
         # If an entry is missing from a node, the details of that entry would only hide this.
-        summarized = _differences_by_key(data)
+        summarized = _differences_by_key({name: view.data for name, view in views.items()})
         return [summarized.get(key, line) for key, line in detailed.items()]
     first, *others = views.values()
     if all(have_equal_data(first, other) for other in others):
@@ -110,14 +118,23 @@ def _differing_views(views: Mapping[str, View]) -> list[str]:
     values = {name: view.values for name, view in views.items() if view.values is not None}
     if len(values) < len(views) and all(view.own_digest for view in views.values()):
         values = {name: {"digest=": view.own_digest[0]} for name, view in views.items() if view.own_digest}
-    lines = _differing_values(values) if len(values) == len(views) else differing_keys(data)
+    if len(values) == len(views):
+        lines = _differing_values(values, explains=explains)
+    else:
+        lines = differing_keys({name: view.data for name, view in views.items()})
     return lines or ["digests differ though all keys look the same"]
 
 
-def _differing_values(values_by_node: Mapping[str, Mapping[Hashable, Hashable]]) -> list[str]:
+def _differing_values(
+    values_by_node: Mapping[str, Mapping[Hashable, Hashable]], *, explains: bool
+) -> list[str]:
     """Return one line for each key whose comparable values differ. Quotes appear where they matter."""
-    keys = {key for values in values_by_node.values() for key in values}
-    labels = Counter(map(str, keys))
+    first, *others = values_by_node.values()
+    keys = {key for other in others for key in keys_in_doubt(first, other)}
+    uses = Counter(map(str, keys))
+    labels = {key: str(key) if uses[str(key)] == 1 else repr(key) for key in keys}
+    if not explains and all(map(is_pickled, values_by_node.values())):
+        return [_Unexplained(label) for label in labels.values()]
     lines: list[str] = []
     for key in sorted(keys, key=str):
         held = {name: values[key] for name, values in values_by_node.items() if key in values}
@@ -130,9 +147,8 @@ def _differing_values(values_by_node: Mapping[str, Mapping[Hashable, Hashable]])
         holders: dict[tuple[str, ...] | None, list[str]] = defaultdict(list)
         for name in values_by_node:
             holders[shown.get(name)].append(name)
-        label = str(key) if labels[str(key)] == 1 else repr(key)
         remark = ", which look the same but are not equal" if len(holders) == 1 else ""
-        lines.append(_difference(label, _describe_holders(holders) + remark))
+        lines.append(_difference(labels[key], _describe_holders(holders) + remark))
     return lines
 
 
@@ -192,6 +208,17 @@ class DisagreementAges(Struct):
         """Replace the tracked disagreements with the current ones, and return those."""
         self.first_seen = {line: self.first_seen.get(line, now_s) for line in lines}
         return lines
+
+    def explain(self, differences: Callable[[], list[str]]) -> None:
+        """Replace the bare keys with their lines. Such a line is as old as the key's disagreement."""
+        keys = {line: since for line, since in self.first_seen.items() if isinstance(line, _Unexplained)}
+        if not keys:
+            return
+        self.first_seen = {line: since for line, since in self.first_seen.items() if line not in keys}
+        latest = max(keys.values())
+        for line in differences():
+            key = _Unexplained(line.key if isinstance(line, DataDifference) else line)
+            self.first_seen.setdefault(line, keys.get(key, latest))
 
     def most_relevant(self) -> str | None:
         """Return the oldest disagreement about data, or else the oldest of any kind."""

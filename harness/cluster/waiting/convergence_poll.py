@@ -3,7 +3,12 @@
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 
-from cutheal.harness.cluster.waiting.convergence import NodeViews, disagreements, logs_by_group
+from cutheal.harness.cluster.waiting.convergence import (
+    NodeViews,
+    data_disagreements,
+    disagreements,
+    logs_by_group,
+)
 from cutheal.harness.cluster.waiting.log_convergence import WRITES_KEEP_ARRIVING, LogComparison
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.programs.protocol import View
@@ -15,6 +20,7 @@ class ConvergencePoll:
     def __init__(self, *, as_one_group: bool = False) -> None:
         self._as_one_group = as_one_group
         self._comparisons: dict[str, LogComparison] = defaultdict(LogComparison)
+        self._views: NodeViews = {}
         self._have_views_agreed = False
         self._left_out: dict[str, str] = {}
         self.is_excused = False
@@ -32,10 +38,11 @@ class ConvergencePoll:
         `voters` has the nodes that are not compared, but may lead the consensus group of those that are.
         """
         lines = (
-            disagreements(views, members, as_one_group=self._as_one_group)
+            disagreements(views, members, as_one_group=self._as_one_group, explains=False)
             if views
             else ["no node is running"]
         )
+        self._views = views
         self._have_views_agreed |= not lines
         do_all_respond = bool(views) and all(isinstance(view, View) for view in views.values())
         # While a log catches up across a cut, the nodes may notice that cut, and then never agree again.
@@ -53,6 +60,10 @@ class ConvergencePoll:
             self._left_out |= result.left_out
         self._left_out = {name: reason for name, reason in self._left_out.items() if name in views}
         return lines
+
+    def data_differences(self) -> list[str]:
+        """Return how the nodes' data differed in the last poll, which has only named the keys."""
+        return data_disagreements(self._views, as_one_group=self._as_one_group)
 
     def has_met_only_writes(self) -> bool:
         """Return whether the last poll has left data out for no other reason than further writes."""

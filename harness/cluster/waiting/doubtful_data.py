@@ -32,9 +32,9 @@ class DoubtfulData:
     def note_views(self, views: NodeViews) -> None:
         """Note which nodes have any data, and whose data was read through a redirect."""
         for name, view in views.items():
-            if not isinstance(view, View) or view.digest is None:
+            if not isinstance(view, View) or (view.values is None and view.digest is None):
                 continue
-            if view.data:
+            if view.data if view.values is None else view.values:
                 self._had_data.add(name)
             self._redirected_to[name] = view.redirected_to
 
