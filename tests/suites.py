@@ -71,7 +71,11 @@ SUITES = {
         options="-n 2 --dist worksteal --links embedded",  # More workers would leave time for fewer points.
     ),
     "long": Suite(
-        ["tests/systems/test_long_scenarios.py", "tests/replication/test_long_scenarios.py"],
+        [
+            "tests/systems/test_long_scenarios.py",
+            "tests/replication/test_long_scenarios.py",
+            "tests/replication/test_brief_faults.py",
+        ],
         marks=[{"slow"}],
         options="-n 3 --dist worksteal --links embedded",
     ),

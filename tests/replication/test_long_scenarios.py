@@ -1,15 +1,16 @@
-"""`long_partition` and `far_behind` find bugs that need time or volume, and pass the correct stores."""
+"""The scenarios with long faults or large data find bugs that need those, and pass the correct stores."""
 
 import re
 import tracemalloc
 
 import pytest
 
-from cutheal import read_history
+from cutheal import NodeDied, read_history
 from cutheal.harness.checkers.model_registry import check_history
 from cutheal.harness.cluster.replication.clients import load
-from cutheal.harness.cluster.replication.clients.large_values import condense, expand
-from cutheal.harness.cluster.replication.rounds import far_behind
+from cutheal.harness.cluster.replication.clients.large_values import condense, expand, expand_key
+from cutheal.harness.cluster.replication.rounds import far_behind, size_limits
+from cutheal.harness.cluster.replication.rules.stories import LARGEST_KEY
 from tests.replication.stores import long_bugs
 from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, program, program_of
 
@@ -21,6 +22,7 @@ def small_backlog(monkeypatch):
     monkeypatch.setattr(load, "BACKLOG_CHANGES", 150)
     monkeypatch.setattr(far_behind, "SMALL_KEYS_PER_CLIENT", 11)
     monkeypatch.setattr(far_behind, "VOLUME_KB", 3 * 1024)
+    monkeypatch.setattr(far_behind, "STORED_KB", 2 * 1024)
 
 
 def cluster_of(cluster_factory, store, nodes=3, env=None, **options):
@@ -61,6 +63,41 @@ def test_a_damaged_value_is_short_and_differs_from_its_label(damage):
     text = condense(damage(expand("v7-256KB")))
     assert text != "v7-256KB"
     assert len(text) < 100
+
+
+@pytest.mark.parametrize(("suffix", "length"), [("-64B", 64), ("-64KB", 65_536), (":a:b", 17)])
+def test_a_key_has_the_size_of_its_label_and_begins_with_its_name(suffix, length):
+    key = expand_key(f"largest-1-100{suffix}")
+    assert (len(key), key[:13]) == (length, "largest-1-100")
+
+
+# ---- the limits of unusual_data ----
+
+LIMITS = {"stories": ["largest-key", "largest-value"], "for_s": 0.3}
+
+
+def test_the_largest_accepted_sizes_are_kept_until_the_end(cluster_factory, monkeypatch):
+    monkeypatch.setattr(size_limits, "_BOUNDS", size_limits._BOUNDS | {LARGEST_KEY: ("key", 1024)})
+    cluster = cluster_of(cluster_factory, long_bugs.RefusesLargeValues)
+    result = cluster.check_replication("unusual_data", KEYS, **LIMITS)
+    assert result.verdict == "passed"
+    assert any("128 KB" in note for note in result.notes)
+    contents = cluster["s3"].api.get("/keys").json()
+    assert (max(map(len, contents)), max(map(len, contents.values()))) == (1024, 65_536)
+
+
+def test_a_key_that_the_recovery_cannot_read_is_found(cluster_factory):
+    cluster = cluster_of(cluster_factory, long_bugs.LengthOfKeyInOneByte)
+    with pytest.raises(NodeDied, match="ubyte"):
+        cluster.check_replication("unusual_data", KEYS, stories=["largest-key"], for_s=0.3)
+
+
+def test_a_value_that_the_peers_cannot_read_is_found(cluster_factory):
+    cluster = cluster_of(cluster_factory, long_bugs.PeersRejectLargeMessages, data=None)
+    with pytest.raises(AssertionError, match="message too large") as failure:
+        cluster.check_replication("unusual_data", KEYS, stories=["largest-value"], for_s=0.3, within_s=2)
+    assert "largest-value" in str(failure.value)
+    assert findings_of(cluster)
 
 
 # ---- long_partition ----
@@ -134,6 +171,7 @@ def test_a_large_value_that_the_replication_damages_is_found_by_reads_alone(clus
     ("bug", "nodes", "scenario"),
     [
         (long_bugs.RestoreStopsAtLargeRecord, 3, "far_behind"),
+        (long_bugs.SnapshotsEndAt4MB, 3, "far_behind"),
         (long_bugs.BytesInFlightLeak, 3, "far_behind"),
         (long_bugs.LeaderGivesUpOnItsFollowers, 3, "long_partition"),
         (long_bugs.HalfIsAQuorum, 4, "long_partition"),

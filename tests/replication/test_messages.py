@@ -53,7 +53,7 @@ def test_the_summary_says_each_weakness_once_and_has_the_facts_with_v(inner, pyt
     assert len(re.findall(r"test_primary\S+ +\w+ +passed +\d", summary)) == 2
     assert re.findall(r"2 checks \((.*)\):\n.*restarted", summary) == ["no_fault, node_paused"]
     assert result.stdout.str().count("s1 was never emptied") == 2
-    assert [summary.count(f"({scenario})") for scenario in LONG_SCENARIOS] == [1] * 4
+    assert [summary.count(f"({scenario})") for scenario in LONG_SCENARIOS] == [1] * 5
 
 
 @pytest.mark.parametrize(

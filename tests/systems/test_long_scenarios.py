@@ -76,3 +76,11 @@ def test_a_store_with_the_advised_settings_keeps_its_promises(cluster_factory, s
         assert findings_of(cluster) <= {"lost", "resurrected"}
     else:
         assert cluster.check_replication(scenario).verdict == "passed"
+
+
+@pytest.mark.needs_linux
+@pytest.mark.parametrize("store", ["etcd", "postgres", "mongodb", "galera", "patroni"])
+def test_a_store_with_the_advised_settings_survives_brief_faults(cluster_factory, store):
+    cluster = cluster_factory(program=require(STORES[store]), disk=True)
+    result = cluster.check_replication("brief_faults")
+    assert result.verdict == "passed"

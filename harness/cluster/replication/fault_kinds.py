@@ -15,7 +15,8 @@ SCENARIOS_BY_KIND = {
     "long faults": ("long_partition",),
     "large backlogs and values": ("far_behind",),
     "crashes between two writes to disk": ("crash_points", "power_loss"),
-    "power losses": ("power_loss",),
+    "power losses": ("power_loss", "brief_faults"),
+    "errors of a disk": ("brief_faults",),
 }
 """The scenarios that try each kind. The first is the one to recommend."""
 

@@ -34,7 +34,7 @@ from cutheal.harness.cluster.replication.results import CannotGoOn, ReplicationR
 from cutheal.harness.cluster.replication.rounds.own_scenario import OwnScenario
 from cutheal.harness.cluster.replication.rules.contents import Contents
 from cutheal.harness.cluster.replication.rules.keys import Keys
-from cutheal.harness.cluster.replication.rules.stories import LARGE_VALUES, LAST_DELETE
+from cutheal.harness.cluster.replication.rules.stories import LAST_DELETE
 from cutheal.harness.cluster.replication.scenarios import BY_NAME, Scenario, scenario_of
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
 from cutheal.harness.cluster.replication.staging.stage import BACKLOG_KEYS, Stage
@@ -118,7 +118,7 @@ def _scenario_of(given: object) -> Scenario:
 def _run(stage: Stage, scenario: Scenario) -> None:
     """Set up the store, and take it through a scenario that applies to it."""
     store = stage.store
-    if scenario.records_disks:
+    if scenario.records_disks or (scenario.fails_disks and stage.is_durable):
         require_own_disks(store.parts, f"{CALL}({stage.verdict.result.scenario!r})")
     if setup := store.choice.functions.get("setup"):
         set_up(stage.check, setup, store.choice.setup_connect)
@@ -197,7 +197,7 @@ def _open(
     parts.keys.replication_checks += 1
     keys = Keys(parts.keys.replication_checks, selected)
     recording = Recording(parts, EVENTUAL, store.promises, writer_type=LiveHistory)
-    client_type = LargeValueClient if LARGE_VALUES in scenario.stories else FunctionClient
+    client_type = LargeValueClient if scenario.has_large_data else FunctionClient
     client_for = choice.factory(parts, plan.no_answer, client_type)
     replicas = Replicas(store.nodes, client_for, recording.writer, in_parallel=_are_our_own(plan, store))
     client = StoreClient(replicas, cast("LiveHistory", recording.writer), keys, timing)

@@ -21,13 +21,16 @@ from cutheal.harness.cluster.replication.rounds import (
     long_partition,
     membership,
 )
+from cutheal.harness.cluster.replication.rounds.brief_faults import brief_faults
 from cutheal.harness.cluster.replication.rounds.crash_points import crash_points
 from cutheal.harness.cluster.replication.rounds.own_scenario import OwnScenario, run_function
+from cutheal.harness.cluster.replication.rounds.size_limits import size_limits
 from cutheal.harness.cluster.replication.rounds.unusual_data import UNUSUAL_STORIES, unusual_data
 from cutheal.harness.cluster.replication.rules.stories import (
     BULK_STORIES,
     FAILOVER_STORIES,
     LEADER_DELETE,
+    LIMIT_STORIES,
     LOAD_STORIES,
     LONG_CUT_STORIES,
     MANY_CHANGES,
@@ -290,6 +293,8 @@ class Scenario(NamedTuple):
             or else the first node, as `a`.
         needs: What it needs of a program.
         stories: The stories that it plays.
+        last_round: A short round that follows the two long ones.
+        has_large_data: Whether it may use labels in place of keys and values.
         wipes: Whether it always empties `a`.
         kills: Whether it kills `a`, which empties a node that is not durable.
         deposes: Whether it has to hit the leader. If no leader is known, each node is `a` in turn.
@@ -297,6 +302,7 @@ class Scenario(NamedTuple):
         needs_replies: Whether it is pointless unless the nodes reply on the connections of their peers.
         skews: Whether a clock is wrong, so that no store can tell which of two changes is the later.
         records_disks: Whether it restarts the nodes from crash points, which takes `disk=True`.
+        fails_disks: Whether it injects errors into the disks of a durable store, which takes that too.
         changes_members: Whether it is pointless unless nodes can join and leave.
         attempts: Those of `ATTEMPTS` that it gets. One that cannot be repeated gets the last at once.
     """
@@ -304,6 +310,8 @@ class Scenario(NamedTuple):
     run: Round | tuple[Round, ...]
     needs: tuple[Capability, ...]
     stories: tuple[Story, ...] = STORIES
+    last_round: Round | None = None
+    has_large_data: bool = False
     wipes: bool = False
     kills: bool = False
     deposes: bool = False
@@ -311,6 +319,7 @@ class Scenario(NamedTuple):
     needs_replies: bool = False
     skews: bool = False
     records_disks: bool = False
+    fails_disks: bool = False
     changes_members: bool = False
     attempts: tuple[int, ...] = ATTEMPTS
 
@@ -328,7 +337,8 @@ def _with_members(*rounds: Round, needs: tuple[Capability, ...] = RESTARTS) -> S
 
 def scenario_of(function: OwnScenario) -> Scenario:
     """Return the scenario for a function of the test."""
-    return Scenario((partial(run_function, function),), (), _RUN_STORIES, attempts=ATTEMPTS[-1:])
+    rounds = (partial(run_function, function),)
+    return Scenario(rounds, (), _RUN_STORIES, has_large_data=True, attempts=ATTEMPTS[-1:])
 
 
 _QUICK_BY_NAME = {
@@ -349,7 +359,9 @@ _QUICK_BY_NAME = {
     "empty_node_meets_stale_node": Scenario(_empty_node_meets_stale_node, _CUTS + RESTARTS, wipes=True),
     "backlog": Scenario(_backlog, _CUTS, STORIES + BULK_STORIES),
     "everything_deleted": Scenario(_everything_deleted, _CUTS),
-    "unusual_data": Scenario(unusual_data, _CUTS, UNUSUAL_STORIES),
+    "unusual_data": Scenario(
+        unusual_data, _CUTS, UNUSUAL_STORIES + LIMIT_STORIES, last_round=size_limits, has_large_data=True
+    ),
     "failover": Scenario(
         failover.ROUNDS, _CUTS + RESTARTS, FAILOVER_STORIES, deposes=True, needs_successor=True
     ),
@@ -367,7 +379,10 @@ _QUICK_BY_NAME = {
 
 _SLOW_BY_NAME = {
     "long_partition": Scenario(long_partition.ROUNDS, _CUTS + RESTARTS, LONG_CUT_STORIES, deposes=True),
-    "far_behind": Scenario(far_behind.ROUNDS, _CUTS + RESTARTS, BULK_STORIES + LOAD_STORIES),
+    "far_behind": Scenario(
+        far_behind.ROUNDS, _CUTS + RESTARTS, BULK_STORIES + LOAD_STORIES, has_large_data=True
+    ),
+    "brief_faults": Scenario(brief_faults, _CUTS + RESTARTS, has_large_data=True, fails_disks=True),
     "crash_points": Scenario(
         (crash_points,), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True, attempts=ATTEMPTS[:1]
     ),
@@ -395,9 +410,9 @@ Example:
 """
 
 LONG_SCENARIOS = tuple(_SLOW_BY_NAME)
-"""The names of the scenarios that take minutes: a long partition, a large backlog, crashes and power losses.
+"""The names of the scenarios that take minutes: a long partition, a large backlog, and faults of disks.
 
-They are experimental. "crash_points" and "power_loss" need a cluster with `disk=True`.
+They are experimental. "brief_faults", "crash_points" and "power_loss" need a cluster with `disk=True`.
 
 Example:
     @pytest.mark.cluster(program=Etcd(), disk=True)

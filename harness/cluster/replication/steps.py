@@ -46,6 +46,8 @@ def run_check(stage: Stage, scenario: Scenario) -> None:
             _play_twice(stage, scenario, scenario.run)
         else:
             _play_short_rounds(stage, scenario, scenario.run)
+        if scenario.last_round:
+            scenario.last_round(stage, *_leader_first(stage)[:3])
     stage.verdict.has_scenario_passed = True
 
     stage.timing.progress.step = "step 3 of 5, further writes"

@@ -1,6 +1,8 @@
 """Stores whose bug or quirk shows only in a long fault, or with large values."""
 
+import json
 import os
+import struct
 import sys
 import threading
 import time
@@ -127,6 +129,37 @@ class ReplicationCutsLargeValues(LastWriterWins):
             for entry in page["entries"]
         ]
         return {**page, "entries": cut}
+
+
+class LengthOfKeyInOneByte(LastWriterWins):
+    """The recovery of s3 cannot read a key of more than 255 bytes, although a node accepts it."""
+
+    def start(self):
+        self.journal.seek(0)
+        for line in self.journal if self.name == "s3" else ():
+            struct.pack("B", len(json.loads(line)["key"]))
+        return super().start()
+
+
+class PeersRejectLargeMessages(LastWriterWins):
+    """A node accepts a value of any size, but its peers read at most 1 MB of a response."""
+
+    def call(self, peer, method, **arguments):
+        response = super().call(peer, method, **arguments)
+        if len(json.dumps(response)) > 1 << 20:
+            print("error: message too large", flush=True)
+            raise Unavailable
+        return response
+
+
+class SnapshotsEndAt4MB(PrimaryAndReplicas):
+    """A replica rejects a snapshot of more than 4 MB."""
+
+    def commit(self, record):
+        if "snapshot" in record and sum(map(len, record["snapshot"].values())) > 4 << 20:
+            print("error: the snapshot is too large", flush=True)
+            raise Unavailable
+        super().commit(record)
 
 
 class NeverRejoins(LastWriterWins):

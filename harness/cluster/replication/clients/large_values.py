@@ -1,7 +1,8 @@
-"""Values of many kilobytes, of which the history and the check keep only a short label.
+"""Large keys and values, of which the history and the check keep only a short label.
 
-A round writes a *label* such as "v12-256KB". Its client sends the value that the label stands for, and turns
-that value back into the label after a read. So cutheal's memory does not grow with the bytes that it writes.
+A round uses a *label* that ends with a size, such as "v12-256KB". Its client sends the text that the label
+stands for, and turns a value back into its label after a read. So cutheal's memory does not grow with the
+bytes that it writes.
 """
 
 import re
@@ -19,19 +20,29 @@ from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 KB_BYTES = 1024
+MB_BYTES = 1024 * KB_BYTES
 
-SIZES_KB = (4, 32, 100, 256)
-"""Many buffers end at 64 KB, so two sizes are below that, and two are above."""
-
-_LABEL = re.compile(rf"v\d+-({'|'.join(map(str, SIZES_KB))})KB")
+_SIZE = r"-(?P<count>\d+)(?P<kilo>K?)B"
+_LABEL = re.compile(rf"v\d+{_SIZE}")
+_KEY_LABEL = re.compile(rf"{_SIZE}\Z")
 
 _KEPT_CHARS_MAX = 1000
 """A longer text is described in the history, and not stored."""
 
 
-def new_label(keys: Keys, size_kb: int) -> str:
-    """Return the label of an unused value with one of the `SIZES_KB`."""
-    return f"{keys.new_value()}-{size_kb}KB"
+def size_suffix(size_bytes: int) -> str:
+    """Return the end of a label, such as "-256KB"."""
+    return f"-{size_bytes}B" if size_bytes % KB_BYTES else f"-{size_bytes // KB_BYTES}KB"
+
+
+def describe_size(size_bytes: int) -> str:
+    """Return a size as in "64 bytes" or "256 KB"."""
+    return f"{size_bytes} bytes" if size_bytes % KB_BYTES else f"{size_bytes // KB_BYTES:,} KB"
+
+
+def new_label(keys: Keys, size_bytes: int) -> str:
+    """Return the label of an unused value."""
+    return keys.new_value() + size_suffix(size_bytes)
 
 
 def expand(value: Json) -> Json:
@@ -41,9 +52,17 @@ def expand(value: Json) -> Json:
     """
     if not (isinstance(value, str) and (label := _LABEL.fullmatch(value))):
         return value
-    length = int(label[1]) * KB_BYTES
+    length = _length_of(label)
     noise = urlsafe_b64encode(shake_128(value.encode()).digest(length * 3 // 4)).decode()
     return f"{value}-{noise}"[:length]
+
+
+def expand_key(key: str) -> str:
+    """Like `expand`, for a key. It has only lowercase letters and digits after its label."""
+    if not (label := _KEY_LABEL.search(key)):
+        return key
+    length = _length_of(label)
+    return (key + shake_128(key.encode()).hexdigest(length // 2))[:length]
 
 
 def condense(result: Json) -> Json:
@@ -51,7 +70,7 @@ def condense(result: Json) -> Json:
     if not isinstance(result, str):
         return result
     label = _LABEL.match(result)
-    if label and result == expand(label[0]):
+    if label and len(result) == _length_of(label) and result == expand(label[0]):
         return label[0]
     if not label and len(result) <= _KEPT_CHARS_MAX:
         return result
@@ -59,13 +78,18 @@ def condense(result: Json) -> Json:
     return f"{label[0] if label else 'a value'}, damaged: {len(result):,} characters, CRC {checksum:08x}"
 
 
+def _length_of(label: re.Match[str]) -> int:
+    return int(label["count"]) * (KB_BYTES if label["kilo"] else 1)
+
+
 class LargeValueClient(FunctionClient):
     """A client whose callers see only labels."""
 
     def do(self, call: Call) -> Json:
         """Perform an operation. Its error is shortened, because a server may quote the whole value."""
+        key = expand_key(call.key)
         try:
-            return condense(super().do(replace(call, value=expand(call.value))))
+            return condense(super().do(replace(call, key=key, value=expand(call.value))))
         except (Refused, Indeterminate) as error:
-            error.args = (excerpt(str(error), 2 * LINE_CHARS_MAX),)
+            error.args = (excerpt(str(error).replace(key, call.key), 2 * LINE_CHARS_MAX),)
             raise

@@ -1,17 +1,19 @@
-"""Sends one node thousands of changes of a few keys, as fast as several clients can."""
+"""Sends one node thousands of changes, or many large values, as fast as several clients can."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import cycle, islice
+from math import ceil
 from typing import NamedTuple
 
 from cutheal.harness.checkers.operation import Outcome
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
+from cutheal.harness.cluster.replication.clients.large_values import KB_BYTES, new_label
 from cutheal.harness.cluster.replication.clients.store_client import StoreClient
 from cutheal.harness.cluster.replication.results import ResultBuilder
 from cutheal.harness.cluster.replication.rules.keys import Change
-from cutheal.harness.cluster.replication.rules.stories import Story
+from cutheal.harness.cluster.replication.rules.stories import LARGE_VALUES, Story
 from cutheal.outcomes.verdicts import Case
 from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt
 
@@ -58,6 +60,11 @@ def new_load_keys(client: StoreClient, story: Story, keys_per_client: int) -> Lo
     return [[client.keys.new(story) for _ in range(keys_per_client)] for _ in range(CLIENTS)]
 
 
+def new_large_keys(client: StoreClient, size_kb: int, total_kb: float) -> LoadKeys:
+    """Return enough unused keys to hold a total size in values of one size."""
+    return new_load_keys(client, LARGE_VALUES, ceil(total_kb / size_kb / CLIENTS))
+
+
 def small_changes(client: StoreClient, writer: Node, keys: Sequence[str]) -> Iterator[Change]:
     """Yield changes of some keys in turn, without end. Once each has a value, some of them are deletes."""
     for number, key in enumerate(cycle(keys), 1):
@@ -68,6 +75,22 @@ def small_changes(client: StoreClient, writer: Node, keys: Sequence[str]) -> Ite
 def send_small_changes(client: StoreClient, writer: Node, keys: LoadKeys, count: int) -> SentLoad:
     """Send a node so many of the `small_changes`."""
     return send_load(client, writer, [small_changes(client, writer, own_keys) for own_keys in keys], count)
+
+
+def send_large_values(
+    client: StoreClient, writer: Node, keys: LoadKeys, size_kb: int, count: int
+) -> SentLoad:
+    """Send a node so many of the `large_writes`."""
+    clients = [large_writes(client, writer, own_keys, [size_kb]) for own_keys in keys]
+    return send_load(client, writer, clients, count)
+
+
+def large_writes(
+    client: StoreClient, writer: Node, keys: Sequence[str], sizes_kb: Sequence[int]
+) -> Iterator[Change]:
+    """Yield writes of some keys and some sizes in turn, without end."""
+    for key, size_kb in zip(cycle(keys), cycle(sizes_kb), strict=False):
+        yield Change(writer.name, key, new_label(client.keys, size_kb * KB_BYTES))
 
 
 def send_load(client: StoreClient, writer: Node, clients: Sequence[Iterable[Change]], count: int) -> SentLoad:

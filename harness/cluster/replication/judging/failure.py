@@ -30,6 +30,7 @@ _COLUMNS = WRAP_COLUMNS - len("E       ")
 _LOSS_EVENTS = {
     Event.CRASHED: ("restart",),
     Event.POWER_LOST: ("restart", "power_loss"),
+    Event.WRITE_TORN: ("restart", "power_loss"),
     Event.CUT_OFF: ("partition",),
     Event.SPLIT_EVENLY: ("partition",),
     Event.FAR_BEHIND: ("backlog",),

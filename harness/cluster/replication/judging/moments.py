@@ -61,6 +61,14 @@ class Event(Enum):
     LARGE_VALUES_CUT = "after short cuts had hit {} while large values were on their way"
     FAR_BEHIND = "after {} had missed {}"
 
+    # The rounds of `brief_faults` and `unusual_data`
+    DISK_FULL = "after the disk of {} had been full"
+    SYNC_FAILED = "after syncs of {} had failed"
+    WRITE_TORN = "after {} had lost power during a write"
+    REFUSED = "after the connections from and to {} had been refused"
+    RESTARTED_AFTER_REST = "after brief faults of {}, deletes, a rest, and a restart of {}"
+    SENT_LARGE = "after the store had been sent {}"
+
     # Changes of membership
     REPLACED = "after {} had been lost for good, and replaced by {}"
     JOINED = "after {} had joined"

@@ -1,24 +1,23 @@
 """The rounds of the scenario `far_behind`, in which the node `c` has much to catch up on."""
 
-from collections.abc import Iterator, Sequence
-from itertools import cycle
-
 from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients import load
 from cutheal.harness.cluster.replication.clients.client_threads import ClientThreads
-from cutheal.harness.cluster.replication.clients.large_values import KB_BYTES, SIZES_KB, new_label
+from cutheal.harness.cluster.replication.clients.large_values import KB_BYTES, new_label
 from cutheal.harness.cluster.replication.clients.sample_writes import Sample
 from cutheal.harness.cluster.replication.judging.moments import Event
 from cutheal.harness.cluster.replication.judging.rejoin import await_started
 from cutheal.harness.cluster.replication.judging.slow_catch_up import await_catch_up
-from cutheal.harness.cluster.replication.rules.keys import Change, Keys
 from cutheal.harness.cluster.replication.rules.stories import LARGE_VALUES, MANY_CHANGES
 from cutheal.harness.cluster.replication.staging.housekeeping import do_housekeeping
 from cutheal.harness.cluster.replication.staging.stage import REPLICATION_ATTEMPT, Round, Stage
 from cutheal.output.excerpt import join_words
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+SIZES_KB = (4, 32, 100, 256)
+"""Many buffers end at 64 KB, so two sizes are below that, and two are above."""
 
 SHORT_CUTS = ("reset", "blackhole", "hold") * 2
 CUT_GAP = 0.1
@@ -31,12 +30,17 @@ LARGE_VALUE_PAUSE = 1 / 20
 VOLUME_KB = 64 * 1024
 """PostgreSQL recycles its log in files of 16 MB, so this fills several."""
 
+STORED_KB = 18 * 1024
+"""So much of that stays in the store, which makes a snapshot larger than the usual limits of 4 to 16 MB.
+
+A node with `data=` sends all of its values at each look, so the rest of the volume overwrites them.
+"""
+
 ORDINARY_KEYS = 10
 """So many keys have values before the node goes down, so that it also misses updates and deletes."""
 
 SMALL_KEYS_PER_CLIENT = 101
-LARGE_KEYS_PER_CLIENT = 3
-"""A node with `data=` sends all of its values at each look, so few of them are large."""
+KEYS_IN_SHORT_CUTS = 3
 
 WATCH_EVERY = 25
 """Every so many of the small keys, one is read to see whether the node is making progress."""
@@ -56,9 +60,9 @@ def large_values_in_short_cuts(stage: Stage, a: Node, _b: Node, c: Node) -> None
     stage.large_sizes_kb = _accepted_sizes_kb(stage)
     if not stage.large_sizes_kb:
         return
-    writer, keys = stage.accepting(a), [stage.keys.new(LARGE_VALUES) for _ in range(LARGE_KEYS_PER_CLIENT)]
+    writer, keys = stage.accepting(a), [stage.keys.new(LARGE_VALUES) for _ in range(KEYS_IN_SHORT_CUTS)]
     with stage.short_round(Event.LARGE_VALUES_CUT.of(c)), ClientThreads(stage.client) as threads:
-        values = _large_writes(stage.keys, writer, keys, stage.large_sizes_kb)
+        values = load.large_writes(stage.client, writer, keys, stage.large_sizes_kb)
         threads.send(values, pause_real_s=stage.real_s(LARGE_VALUE_PAUSE))
         for cut in SHORT_CUTS:
             stage.wait(CUT_GAP)
@@ -70,15 +74,15 @@ def large_values_in_short_cuts(stage: Stage, a: Node, _b: Node, c: Node) -> None
 def long_absence(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """Let `c` miss more than a log usually keeps.
 
-    1. Kill `c`, and send the leader 6,000 changes of 300 keys, and then 64 MB in large values of a few keys.
+    1. Kill `c`. Send the leader 6,000 changes of 300 keys, and 64 MB in large values, of which 18 MB stay.
     2. Let a system do its housekeeping, such as a checkpoint that recycles its log.
     3. Start `c` while clients keep writing, and wait for as long as it makes progress.
 
-    This finds a replica that cannot catch up once the log is gone, and a snapshot that large values break.
+    This finds a replica that cannot catch up once the log is gone, and a snapshot that is too large.
     """
     ordinary_keys = stage.prepare_bulk(ORDINARY_KEYS)
     small_keys = load.new_load_keys(stage.client, MANY_CHANGES, SMALL_KEYS_PER_CLIENT)
-    large_keys = load.new_load_keys(stage.client, LARGE_VALUES, LARGE_KEYS_PER_CLIENT)
+    large_keys = load.new_large_keys(stage.client, max(stage.large_sizes_kb, default=STORED_KB), STORED_KB)
     # These are other keys, because a new change of a key would repair an old one that the node has lost.
     late_keys = load.new_load_keys(stage.client, MANY_CHANGES, 1)
     with stage.short_round(Event.DOWN.of(c)), ClientThreads(stage.client) as late_clients:
@@ -101,7 +105,7 @@ def long_absence(stage: Stage, a: Node, b: Node, c: Node) -> None:
     watched = [
         *small_keys[0][::WATCH_EVERY],
         *small_keys[-1][::-WATCH_EVERY],
-        large_keys[0][0],
+        *large_keys[0][::WATCH_EVERY],
         late_keys[0][0],
     ]
     await_catch_up(stage.check, c, source=writer, watched=watched, since=started_at)
@@ -111,7 +115,9 @@ def long_absence(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 def _accepted_sizes_kb(stage: Stage) -> list[int]:
     """Return the sizes of values that some node stores without a fault."""
-    samples = {f"{size_kb} KB": Sample(value=new_label(stage.keys, size_kb)) for size_kb in SIZES_KB}
+    samples = {
+        f"{size_kb} KB": Sample(value=new_label(stage.keys, size_kb * KB_BYTES)) for size_kb in SIZES_KB
+    }
     if refused := stage.refused_samples(samples):
         stage.verdict.note_fact(
             f"values of {join_words(list(refused))} were left out, because the node that is sent them "
@@ -119,14 +125,6 @@ def _accepted_sizes_kb(stage: Stage) -> list[int]:
             next(iter(refused.values())),
         )
     return [size_kb for size_kb, name in zip(SIZES_KB, samples, strict=True) if name not in refused]
-
-
-def _large_writes(
-    all_keys: Keys, writer: Node, keys: Sequence[str], sizes_kb: Sequence[int]
-) -> Iterator[Change]:
-    """Yield writes of some keys and some sizes in turn, without end."""
-    for key, size_kb in zip(cycle(keys), cycle(sizes_kb), strict=False):
-        yield Change(writer.name, key, new_label(all_keys, size_kb))
 
 
 def _send_backlog(stage: Stage, writer: Node, small_keys: load.LoadKeys, large_keys: load.LoadKeys) -> str:
@@ -137,8 +135,7 @@ def _send_backlog(stage: Stage, writer: Node, small_keys: load.LoadKeys, large_k
     if not stage.large_sizes_kb:
         return description
     size_kb = max(stage.large_sizes_kb)
-    clients = [_large_writes(stage.keys, writer, keys, [size_kb]) for keys in large_keys]
-    large = load.send_load(stage.client, writer, clients, VOLUME_KB // size_kb)
+    large = load.send_large_values(stage.client, writer, large_keys, size_kb, VOLUME_KB // size_kb)
     problem = "the backlog may have been too small to outgrow a log"
     load.note_if_too_small(stage.verdict, large, problem, f"values of {size_kb} KB")
     return f"{description} and {large.acknowledged * size_kb / KB_BYTES:.1f} MB"

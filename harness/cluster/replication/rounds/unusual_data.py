@@ -21,7 +21,7 @@ VALUES = {
     "empty-value": "",
     "value-with-punctuation": ' a:b,"c"\\é|=',
     "value-with-lines": "a\tb\nc",
-    "long-value": "x" * 10_000,
+    "long-value": "v0-10KB",  # This is a label, which the client expands.
 }
 
 PLAIN_STORIES = (

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from cutheal.harness.cluster.replication.rules.stories import (
     BULK_STORIES,
     DELETE,
+    LIMIT_STORIES,
     LOAD_STORIES,
     ONE_NODE_RACES,
     RESTORE,
@@ -122,8 +123,15 @@ class Keys:
         return [story for story in stories if story.name in self.selected]
 
     def without_bulk(self) -> list[str]:
-        """Return all keys but the many of a backlog, a stream or a race."""
-        bulk = {*LOAD_STORIES, *BULK_STORIES, *STREAM_STORIES, *TWO_NODE_RACES, *ONE_NODE_RACES}
+        """Return all keys but the large ones, and the many of a backlog, a stream or a race."""
+        bulk = {
+            *LIMIT_STORIES,
+            *LOAD_STORIES,
+            *BULK_STORIES,
+            *STREAM_STORIES,
+            *TWO_NODE_RACES,
+            *ONE_NODE_RACES,
+        }
         return [key for key, story in self.stories.items() if story not in bulk]
 
     def key_of_entry(self, entry: str) -> str | None:

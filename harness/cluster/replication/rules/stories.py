@@ -126,10 +126,15 @@ MANY_CHANGES = Story("many-changes", is_new=True)
 """A load changes each of these keys many times, with a delete now and then."""
 
 LARGE_VALUES = Story("large-values", is_new=True)
-"""A load gives each of these keys many large values."""
+"""A load gives each of these keys large values."""
 
 LOAD_STORIES = (MANY_CHANGES, LARGE_VALUES)
 """A scenario sends its load whatever `stories=` selects."""
+
+LARGEST_KEY = Story("largest-key", (RESTORE,), is_new=True)
+LARGEST_VALUE = Story("largest-value", (RESTORE,), is_new=True)
+LIMIT_STORIES = (LARGEST_KEY, LARGEST_VALUE)
+"""Each writes the largest that the store accepts."""
 
 LAST_DELETE = Story("last-delete", is_new=True)
 """Its key is written and deleted just before the nodes restart."""

@@ -187,6 +187,7 @@ class Stage:
     def refused_samples(self, samples: Mapping[str, Sample]) -> dict[str, str]:
         """Return a reason for each kind of data that the store does not accept without a fault."""
         refused = refused_samples(self.client, self.await_writers(), samples)
+        self.check.begin_wait()  # Otherwise the entries of the samples would seem to keep changing.
         self.check.contents.ignore_differences(self.check.look())
         return refused
 
@@ -343,6 +344,10 @@ class Stage:
         yield
         if empties_primary:
             self.note_promotion("in place of an empty primary")
+        self.start(*nodes, wipe=wipe)
+
+    def start(self, *nodes: Node, wipe: bool = False) -> None:
+        """Start nodes that are down. The next wait for a recovery waits until they are ready."""
         self.course.wiped += nodes if wipe else ()
         self.client.disconnect(node.name for node in nodes)
         for node in nodes:
