@@ -143,10 +143,9 @@ def _find_lost_write(
         if operation.f in WRITES and operation.outcome is not Outcome.FAIL
         if value_written(operation) == read.result
     ]
-    newer = acknowledged
-    for writer in writers:
-        newer = [write for write in acknowledged if writer.ended_before(write)]
-        if not newer:
-            return None  # This writer may have been the last, which explains the read.
+    last_sent = max(acknowledged, key=lambda write: write.invoked)
+    if not all(writer.ended_before(last_sent) for writer in writers):
+        return None  # Such a writer may have been the last, which explains the read.
+    newer = [write for write in acknowledged if not writers or writers[-1].ended_before(write)]
     newest = max(newer, key=lambda write: write.returned or 0)
     return LostWrite(write=newest, read=read, found=read.result, instead=writers[-1] if writers else None)

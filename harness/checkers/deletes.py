@@ -4,12 +4,16 @@ A read of no value proves little by itself, because the write may not have reach
 delete only on a node that has had the value before.
 """
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf
+from operator import attrgetter
 
 from cutheal.harness.checkers.grouping import final_reads, group_map_operations, successful, writers_by_value
 from cutheal.harness.checkers.operation import Operation, Value, end_of
 from cutheal.harness.checkers.verdict import Anomaly, Conclusion, Finding, conclude
+
+_INVOKED = attrgetter("invoked")
 
 
 def check_deletes(operations: Iterable[Operation]) -> Conclusion:
@@ -47,6 +51,7 @@ class _KeyHistory:
         self._reads = successful(subhistory, "read")
         self._deletes = successful(subhistory, "delete")
         self._writers = writers_by_value(subhistory)
+        self._last_write_ends = {value: max(map(end_of, calls)) for value, calls in self._writers.items()}
         self._held_since: dict[tuple[str, Value], Operation] = {}
         """For a node and a value, the first operation which proves that the node has had the value."""
         # A replica may acknowledge a write that it has only forwarded.
@@ -106,9 +111,9 @@ class _KeyHistory:
         """Yield a finding about the last read, if a delete lies between its value and the first read."""
         culprit = reads[-1]
         writers = self._writers[culprit.result]
-        last_write_end = max(map(end_of, writers), default=inf)
-        for delete in self._deletes:
-            if delete.invoked > last_write_end and delete.ended_before(reads[0]):
+        first = bisect_right(self._deletes, self._last_write_ends.get(culprit.result, inf), key=_INVOKED)
+        for index in range(first, bisect_left(self._deletes, reads[0].invoked, key=_INVOKED)):
+            if (delete := self._deletes[index]).ended_before(reads[0]):
                 what += f" on {culprit.node}" if culprit.node else ""
                 evidence = (writers[-1], delete, *reads)
                 yield Finding(kind=Anomaly.RESURRECTED, key=culprit.key, what=what, operations=evidence)

@@ -4,15 +4,15 @@ When several operations can have written a value, the newest one counts, so a re
 staler than it is. An indeterminate write may take effect at any later time.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from math import inf
+from operator import attrgetter
 
 from cutheal.harness.checkers.formatting import format_value
 from cutheal.harness.checkers.grouping import (
-    WritersByValue,
     group_map_operations,
     successful,
     writers_by_value,
@@ -41,14 +41,14 @@ def check_staleness(operations: Iterable[Operation], *, at_most_real_s: float = 
     checked, worst_s = 0, 0.0
     for key, subhistory in group_map_operations(operations).items():
         overwrites = _Overwrites(successful(subhistory, "write", "delete"))
-        writers = writers_by_value(subhistory)
+        writers = _Writers(subhistory)
         for read in successful(subhistory, "read"):
             checked += 1
-            if not writers[read.result] and read.result is not None:
+            if not writers.of(read.result) and read.result is not None:
                 what = "read a value that was never written"
                 findings.append(Finding(kind=Anomaly.UNEXPECTED, key=key, what=what, operations=(read,)))
                 continue
-            overwrite = overwrites.missed_by(read, writers[read.result])
+            overwrite = overwrites.missed_by(read, writers.last_end(read.result, end_of(read)))
             if overwrite is None:
                 continue
             stale_s = (read.invoked_ns - (overwrite.returned_ns or overwrite.invoked_ns)) / _NS_PER_S
@@ -59,6 +59,25 @@ def check_staleness(operations: Iterable[Operation], *, at_most_real_s: float = 
                     Finding(kind=Anomaly.STALE_READ, key=key, what=what, operations=(overwrite, read))
                 )
     return conclude(checked, findings, figures={"worst_real_s": worst_s})
+
+
+class _Writers:
+    """An index of the operations that can have written each value of one key. Null may have very many."""
+
+    def __init__(self, subhistory: Sequence[Operation]) -> None:
+        self._writers = writers_by_value(subhistory)
+        self._last_ends = {
+            value: list(accumulate(map(end_of, writers), max)) for value, writers in self._writers.items()
+        }
+
+    def of(self, value: Value) -> Sequence[Operation]:
+        """Return the writers of a value, in invocation order."""
+        return self._writers.get(value, ())
+
+    def last_end(self, value: Value, invoked_before: float = inf) -> float | None:
+        """Return when the last of a value's writers that began before a position has ended, if any has."""
+        count = bisect_left(self.of(value), invoked_before, key=attrgetter("invoked"))
+        return self._last_ends[value][count - 1] if count else None
 
 
 class _Overwrites:
@@ -73,12 +92,11 @@ class _Overwrites:
             self._earliest_from.append(min(write, earliest, key=end_of))
         self._earliest_from.reverse()
 
-    def missed_by(self, read: Operation, writers: Sequence[Operation]) -> Operation | None:
+    def missed_by(self, read: Operation, written_by: float | None) -> Operation | None:
         """Return the first write that overwrote the value of a read before the read began."""
-        write_ends = [end_of(writer) for writer in writers if writer.invoked < end_of(read)]
-        if read.result is None:
-            write_ends.append(-1)  # Null is also the initial value.
-        index = bisect_right(self._invocations, max(write_ends, default=inf))
+        if written_by is None:
+            written_by = -1 if read.result is None else inf  # Null is also the initial value.
+        index = bisect_right(self._invocations, written_by)
         if index < len(self._earliest_from) and self._earliest_from[index].ended_before(read):
             return self._earliest_from[index]
         return None
@@ -99,7 +117,7 @@ def check_sessions(operations: Iterable[Operation]) -> Conclusion:
     findings = []
     checked = 0
     for key, subhistory in group_map_operations(operations).items():
-        writers = writers_by_value(subhistory)
+        writers = _Writers(subhistory)
         sessions: dict[str, list[Operation]] = defaultdict(list)
         for operation in subhistory:
             if operation.outcome is Outcome.OK:
@@ -111,7 +129,7 @@ def check_sessions(operations: Iterable[Operation]) -> Conclusion:
     return conclude(checked, findings)
 
 
-def _first_regression(key: Value, session: Sequence[Operation], writers: WritersByValue) -> Finding | None:
+def _first_regression(key: Value, session: Sequence[Operation], writers: _Writers) -> Finding | None:
     """Return a finding for the first read that is older than the previous operation of its session."""
     overwritten: set[Value] = set()
     for previous, current in pairwise(session):
@@ -134,21 +152,21 @@ def _value_after(operation: Operation) -> Value:
     return operation.result if operation.f == "read" else value_written(operation)
 
 
-def _occurrences(value: Value, writers: WritersByValue) -> int:
+def _occurrences(value: Value, writers: _Writers) -> int:
     """Return how often a key can have taken on a value. Initially it holds null or an unrecorded value."""
-    writes = len(writers[value])
+    writes = len(writers.of(value))
     return writes + 1 if value is None else max(writes, 1)
 
 
-def _is_older(value: Value, previous: Operation, writers: WritersByValue) -> bool:
+def _is_older(value: Value, previous: Operation, writers: _Writers) -> bool:
     """Return whether all writes of a value completed before the write of the previous value began."""
     if previous.f != "read":
-        sources = [previous]
+        sources: Sequence[Operation] = [previous]
     elif previous.result is None:
         return False  # That may have been the initial value.
     else:
-        sources = writers[previous.result]
+        sources = writers.of(previous.result)
     if not sources:
         return False
-    first_invocation = min(source.invoked for source in sources)
-    return all(end_of(writer) < first_invocation for writer in writers[value])
+    last_end = writers.last_end(value)
+    return last_end is None or last_end < sources[0].invoked

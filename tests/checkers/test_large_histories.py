@@ -1,15 +1,22 @@
 """The work and the memory of a checker grow no faster than its history."""
 
+import sys
 import tracemalloc
 from collections.abc import Iterator
+from dataclasses import replace
+from itertools import count
 from pathlib import Path
 from random import Random
+from typing import Any
+
+import pytest
 
 from cutheal.harness.checkers import Operation, Outcome, Verdict, check_availability
 from cutheal.harness.checkers.history import FaultSpan, History
 from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.checkers.model_registry import check_history
 from cutheal.harness.cli.commands.bench.histories import generate_transactions, write_history
+from tests.checkers.histories import parse_history
 
 
 def request(number: int, node: str, outcome: Outcome = Outcome.OK) -> Operation:
@@ -57,3 +64,35 @@ def test_transactions_need_at_most_four_times_their_file_in_memory(tmp_path: Pat
         tracemalloc.stop()
     assert verdict is Verdict.YES
     assert peak < 4 * path.stat().st_size
+
+
+def lines_run(model: str, operations: list[Operation]) -> int:
+    """Return how many lines of Python a check executes."""
+    lines = count()
+
+    def trace(*_: object) -> Any:
+        next(lines)
+        return trace
+
+    other_trace = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        check_history(model, History(operations=operations))
+    finally:
+        sys.settrace(other_trace)
+    return next(lines)
+
+
+@pytest.mark.parametrize("model", ["map", "acknowledged", "deletes", "eventual", "sessions", "staleness"])
+def test_ten_times_the_operations_on_one_key_take_about_ten_times_the_work(model: str) -> None:
+    def rounds(total: int) -> list[Operation]:
+        calls = []
+        for number in range(total):
+            value = number % 2 if model == "deletes" else number
+            calls += [f"A write {value}", f"A read -> {value}", "B delete", "A read"]
+        *earlier, last = parse_history(
+            "; ".join(f"{call} {2 * at}-{2 * at + 1}" for at, call in enumerate(calls))
+        )
+        return [*earlier, replace(last, process="last-1")]
+
+    assert lines_run(model, rounds(300)) < 13 * lines_run(model, rounds(30))
