@@ -1,6 +1,9 @@
 """Times the replication check on two small stores.
 
 python -m tests.measurements.replication
+python -m tests.measurements.replication OTHER_PYTHON
+
+The second form runs only `SCENARIOS`, here and with another installation of cutheal, which needs Flask.
 """
 
 import os
@@ -49,17 +52,18 @@ def pytest_sessionfinish(session):
 """
 
 
-def measure(directory, *arguments):
+def measure(directory, *arguments, python=sys.executable):
     """Return the wall-clock seconds of a run, and the CPU seconds of pytest's own processes."""
     cpu_path = Path(directory, "cpu_s")
     cpu_path.write_text("")
-    command = [sys.executable, "-m", "pytest", "-q", *arguments]
+    command = [python, "-m", "pytest", "-q", *arguments]
+    own_path = {"PYTHONPATH": str(ROOT)} if python == sys.executable else {}
     began = monotonic()
-    subprocess.run(command, cwd=directory, env={**os.environ, "PYTHONPATH": str(ROOT)}, check=True)
+    subprocess.run(command, cwd=directory, env={**os.environ, **own_path}, check=True)
     return monotonic() - began, sum(map(float, cpu_path.read_text().split()))
 
 
-def main():
+def main(other_python=None):
     store, test, fix, scenarios, *_ = examples(DOCS / "first-test.md", "py")
     store = re.sub(r"TOMBSTONE_LIFETIME_S = .*\n", fix, store)
     files = {"store": store, "test_store": test, "test_scenarios": scenarios, "test_backlog": BACKLOG_TEST}
@@ -71,10 +75,17 @@ def main():
     with TemporaryDirectory() as directory:
         for name, text in (files | {"conftest": CONFTEST, "test_elections": ELECTIONS_TEST}).items():
             Path(directory, f"{name}.py").write_text(text)
-        times = {name: measure(directory, *arguments) for name, arguments in runs.items()}
+        if other_python:
+            # The plugins of a development environment would count against only one of the two.
+            os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
+            arguments = ["-pcutheal", "-pxdist", "-n4", "test_scenarios.py"]
+            pythons = (sys.executable, other_python)
+            times = {python: measure(directory, *arguments, python=python) for python in pythons}
+        else:
+            times = {name: measure(directory, *arguments) for name, arguments in runs.items()}
     for name, (elapsed_s, cpu_s) in times.items():
         print(f"{name}: {elapsed_s:.0f} s, and {cpu_s:.0f} s of CPU time in pytest")
 
 
 if __name__ == "__main__":
-    main()
+    main(*sys.argv[1:])
