@@ -84,6 +84,8 @@ class NodeSpec:
     """Whether its description could have a `restart`."""
     main_signal: int | None = None
     """The signal that stops a ready-made server, if its service sends it only to the main process."""
+    private_tmp: bool = False
+    """Whether it has its own /tmp."""
     watches_server: bool = False
     """Whether it counts as dead once its server is, although other processes of it may live on."""
 

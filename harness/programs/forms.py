@@ -200,6 +200,9 @@ class Command:
         unix_socket: For a server of a `DistributedSystem` in proxy mode: the name of a Unix socket on which
             it listens instead of `port`, in the private directory `{data_dir}.socket`. cutheal then serves
             that port, and keeps other users of the machine out.
+        private_tmp: With `netns`, give each node its own /tmp, for a server that binds a fixed socket there.
+            Only the entries that have its `data_dir`, its working directory, `TMPDIR`, Python, or a file in
+            `argv` stay shared. A restart keeps the node's files there, and a wipe removes them.
 
     Raises:
         ProgramError: A placeholder is unknown, or the command is empty or a single string.
@@ -220,11 +223,14 @@ class Command:
     env_of: Mapping[str, Mapping[str, str]] = field(default_factory=dict, kw_only=True)
     files_of: Mapping[str, Mapping[str, str | File]] = field(default_factory=dict, kw_only=True)
     unix_socket: str | None = field(default=None, kw_only=True)
+    private_tmp: bool = field(default=False, kw_only=True)
 
     probe_path: ClassVar[None] = None
 
     def __post_init__(self) -> None:
         self._check_main_port()
+        if self.private_tmp and not self.netns:
+            raise ProgramError("private_tmp: only a node in namespace mode has its own /tmp; pass netns=True")
         if self.cwd and not Path(self.cwd).is_dir():
             raise ProgramError(f"cwd: {Path(self.cwd).absolute()} is not a directory")
         if type(self.user) not in (str, NoneType) or self.user == "":

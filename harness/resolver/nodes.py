@@ -105,7 +105,12 @@ def _external(spec: NodeSpec, program: ExternalProgram) -> NodeSpec:
         read_leader=None if program.leader is None else program._read_leader,  # noqa: SLF001 - not for tests
     )
     if isinstance(runs, Command):
-        return replace(spec, sometimes_closed=runs.sometimes_closed, unix_socket=runs.unix_socket)
+        return replace(
+            spec,
+            sometimes_closed=runs.sometimes_closed,
+            unix_socket=runs.unix_socket,
+            private_tmp=runs.private_tmp,
+        )
     if is_container(runs):
         container = ContainerSpec(
             host_names=runs.names_of_container,

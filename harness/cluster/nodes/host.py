@@ -50,7 +50,7 @@ class Host:
     def run(self, argv: Sequence[str], *, within_real_s: float = 30.0) -> "CompletedProcess[str]":
         """Run a command on the host, and wait for it. The result's `stdout` includes its standard error.
 
-        On a node's host, the command sees the node's simulated disk.
+        On a node's host, the command sees the node's simulated disk, and its `private_tmp`.
 
         Example:
             assert client.run(["redis-cli", "-h", "s1", "ping"]).returncode == 0
@@ -68,7 +68,7 @@ class Host:
         command, home = self._hosts.command_on(self.name, argv)
         first: tuple[str, ...] = ()
         if home and self._node:
-            home, first = self._node.lifecycle.share_disk(home)
+            home, first = self._node.lifecycle.share_files(home)
         launch = Launch(
             name=Path(argv[0]).name,
             log_path=log,

@@ -22,6 +22,7 @@ from cutheal.harness.cluster.nodes.data_directory import copy_directory, empty_d
 from cutheal.harness.cluster.nodes.environment import with_journal
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.journal import NodeJournal
+from cutheal.harness.cluster.nodes.private_tmp import PrivateTmp
 from cutheal.harness.cluster.nodes.restarts import NodeRestarts
 from cutheal.harness.cluster.nodes.startup import (
     boot_timeout_hint,
@@ -88,6 +89,7 @@ class NodeLifecycle:
         self._launcher = launcher
         self._observed = observed
         self._command: str | None = None
+        self._tmp = PrivateTmp(node.data_dir)
         self.restarts = NodeRestarts(node, self._notice_exit, self._respawn)
         self.crashes = NodeCrashes(node, self.on_exit, self.restarts)
 
@@ -96,7 +98,11 @@ class NodeLifecycle:
         launch = self._describe_process()
         if self._node.spec.is_users and not launch.container:
             launch = with_journal(launch, self.journal.path)
-        return self._node.links.place(launch)
+        return self._place(launch)
+
+    def _place(self, launch: Launch) -> Launch:
+        placed = self._node.links.place(launch)
+        return self._tmp.give_to(placed) if self._node.spec.private_tmp else placed
 
     def run_before(self, command: Sequence[str]) -> None:
         """Run a command as the node's own process would run. Raises ProgramError unless it succeeds."""
@@ -107,7 +113,7 @@ class NodeLifecycle:
         launch = structs.replace(
             self._describe_process(), argv=argv, entry=None, preload=(), is_service=False
         )
-        self.before_process = process = self._launcher.spawn(node.links.place(launch))
+        self.before_process = process = self._launcher.spawn(self._place(launch))
         try:
             self.announce_process()
             end = process.wait(max(BEFORE_WITHIN_REAL_S, node.spec.boot_real_s or 0))
@@ -203,6 +209,7 @@ class NodeLifecycle:
         if node.disk:
             node.disk.forget()
         empty_directory(node.data_dir)
+        self._tmp.wipe()
         since, _ = node.conditions[-1]
         node.wipe_times.add(since)
         self._announce_reset(is_wipe=True)
@@ -256,12 +263,14 @@ class NodeLifecycle:
         if self._node.disk:
             self._node.disk.process.raise_if_dead()
 
-    def share_disk(self, home: NamespaceSpec) -> tuple[NamespaceSpec, tuple[str, ...]]:
-        """Return the namespaces and the first step with which another command sees the node's disk.
+    def share_files(self, home: NamespaceSpec) -> tuple[NamespaceSpec, tuple[str, ...]]:
+        """Return the namespaces and the first step with which another command sees the node's files.
 
         While the node is alive, the command shares its mount, because each mount has its own page cache.
         """
         node = self._node
+        if node.spec.private_tmp:
+            home = self._tmp.mounted_in(home)
         if node.disk is None:
             return home, ()
         if node.process.is_alive:
@@ -279,6 +288,7 @@ class NodeLifecycle:
     def restore_data(self, copy: Path) -> None:
         """Replace the node's data with a copy. The node must be down."""
         empty_directory(self._node.data_dir)
+        self._tmp.wipe()
         copy_directory(copy, self._node.data_dir)
 
     def prepare_upgrade(self, new: Description, *, keeps_data: bool = True) -> NodeSpec:

@@ -103,15 +103,21 @@ def _set_up_host(home: NamespaceSpec) -> None:
 
 def _mount_private_directories(home: NamespaceSpec) -> None:
     """Cover directories such as /run, and then bring back what the process needs from below them."""
-    visible_fds = {path: os.open(path, os.O_PATH) for path in home.visible if Path(path).is_dir()}  # type: ignore[attr-defined, unused-ignore]
+    paths = [*home.visible, *(source for _, source in home.private_directories if source)]
+    fds = {path: os.open(path, os.O_PATH) for path in dict.fromkeys(paths) if Path(path).exists()}  # type: ignore[attr-defined, unused-ignore]
+    opened = {path: f"/proc/self/fd/{descriptor}" for path, descriptor in fds.items()}
     for target, source in home.private_directories:
         if source:
-            namespaces.mount(source, target, flags=namespaces.MS_BIND)
+            namespaces.mount(opened[source], target, flags=namespaces.MS_BIND)
         else:  # The kernel frees a tmpfs with the last process of the namespace, however that ends.
             namespaces.mount("tmpfs", target, "tmpfs", options="mode=1777")
-    for path, descriptor in visible_fds.items():
-        Path(path).mkdir(parents=True, exist_ok=True)
-        namespaces.mount(f"/proc/self/fd/{descriptor}", path, flags=namespaces.MS_BIND | namespaces.MS_REC)
+    for path in (path for path in home.visible if path in opened):
+        if Path(opened[path]).is_dir():
+            Path(path).mkdir(parents=True, exist_ok=True)
+        elif not Path(path).exists():
+            Path(path).touch()
+        namespaces.mount(opened[path], path, flags=namespaces.MS_BIND | namespaces.MS_REC)
+    for descriptor in fds.values():
         os.close(descriptor)
 
 

@@ -17,7 +17,7 @@ class NamespaceSpec(Struct, frozen=True, kw_only=True):
         files: Pairs of a path, such as /etc/hosts, and the file that is mounted over it.
         private_directories: Pairs of a directory, such as /run, and the one that is mounted over it. An empty
             source means a new tmpfs.
-        visible: The directories that the process must see even if they are below a private one.
+        visible: The directories and files that the process must see even if they are below a private one.
         mounts_pid: A process whose mounts, such as a node's disk, are visible too. 0 means none.
     """
 
