@@ -22,6 +22,7 @@ OLDEST = {
     "psutil": "5.9.4",
     "pytest": "7.4",
     "pytest-xdist": "3.0.2",
+    "pyyaml": "6.0",
     "requests": "2.25",
     "rich": "12.0",
     "shtab": "1.5",

@@ -1,10 +1,11 @@
 """etcd."""
 
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from cutheal import (
@@ -21,11 +22,13 @@ from cutheal import (
 )
 from cutheal.systems.admin.errors import NO_ANSWER, ServerError
 from cutheal.systems.admin.etcd_gateway import EtcdGateway, demands_login, encode
+from cutheal.systems.config_entries import Entry, read_yaml
+from cutheal.systems.config_file import WithConfigFile
+from cutheal.systems.etcd_file import OF_MACHINE, as_member_file
 from cutheal.systems.members import peers_of
 from cutheal.systems.ready_made import (
     OWN_NAME,
     Functions,
-    ReadyMade,
     free_port,
     host_of,
     majority_problem,
@@ -73,6 +76,11 @@ NO_SNAPSHOTS = (
 START = """#!/bin/sh
 [ -e rejoin ] && state=existing || state=new
 [ ! -s members ] || set -- "$@" --initial-cluster="$(cat members)"  # They may have changed.
+if [ "$MEMBERS" ]; then  # With a file, etcd only validates its flags.
+    [ ! -s members ] || MEMBERS=$(cat members)
+    printf '%s: "%s"\\n' initial-cluster "$MEMBERS" initial-cluster-state $state | cat base.yml - > etcd.yml
+    set -- "$@" --config-file=etcd.yml
+fi
 exec "$@" --initial-cluster-state=$state
 """
 
@@ -83,8 +91,10 @@ NO_LOGIN = "etcd's authentication is on, and cutheal has no login"
 
 
 @dataclass(frozen=True)
-class Etcd(ReadyMade):
-    """An etcd cluster of three members. `settings` are its flags. See `ReadyMade` for the arguments.
+class Etcd(WithConfigFile):
+    """An etcd cluster of three members.
+
+    `settings` are its flags, and `config_file` is its YAML file. See `ReadyMade` for the other arguments.
 
     Example:
         @pytest.mark.cluster(program=Etcd(settings={"election-timeout": 2000}))
@@ -113,12 +123,21 @@ class Etcd(ReadyMade):
     def _takes_none(self, name: str) -> bool:
         return False
 
+    def _read_entries(self, path: Path) -> Iterable[Entry]:
+        return [entry for entry in read_yaml(path) if entry.value is not None]
+
+    def _is_of_machine(self, name: str) -> bool:
+        return bool(OF_MACHINE.fullmatch(name))
+
     def _settings_problem(self) -> str | None:
         problems = []
         file = self._setting("config-file")
-        if file and self.nodes > 1 and "{" not in str(file):
+        if file and self.config_file:
+            problems.append("config-file would take the place of config_file=; pass only one of them")
+        elif file and self.nodes > 1 and "{" not in str(file):
             problems.append(
-                "config-file replaces all flags, so each member needs its own; put {name} in the path"
+                "config-file replaces all flags, so each member needs its own; put {name} in the path, "
+                "or use config_file="
             )
         if is_off(self._setting("enable-grpc-gateway")):
             problems.append("enable-grpc-gateway has to stay on, because cutheal finds the leader there")
@@ -141,7 +160,11 @@ class Etcd(ReadyMade):
         }
         options = [f"--{name.lstrip('-')}={as_text(unquoted(value))}" for name, value in flags.items()]
         argv = ["./start", str(self.installation().server), *options]
-        command = Command(argv, files={"start": START}, netns=True, port=port)
+        files, env = {"start": START}, {}
+        if self.config_file:
+            env["MEMBERS"] = flags.pop("initial-cluster")
+            files["base.yml"] = as_member_file(self._entries, flags)
+        command = Command(argv, files=files, env=env, netns=True, port=port)
         member = self._program(
             command, EtcdGateway, ready=HttpOk("/health"), leader=EtcdGateway.is_leader, timeout_s=1
         )

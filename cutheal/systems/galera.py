@@ -25,9 +25,6 @@ from cutheal.systems.ready_made import (
     UNPRIVILEGED_USER,
     free_port,
 )
-from cutheal.systems.settings import (
-    as_lines,
-)
 from cutheal.systems.software import Installation, client_library
 
 SOFTWARE = replace(MARIADB_SOFTWARE, install="apt install mariadb-server galera-4 rsync")
@@ -80,7 +77,8 @@ exec "$server" --defaults-file=my.cnf --wsrep-cluster-address="gcomm://$hosts" $
 class Galera(MySqlServer):
     """Three MariaDB servers that all accept writes. There is no leader, so `fail_over` takes the node.
 
-    `settings` are those of my.cnf, and `version` is that of MariaDB. See `ReadyMade` for the arguments.
+    `settings` are those of my.cnf, `config_file` is such a file, and `version` is that of MariaDB. See
+    `ReadyMade` for the other arguments.
 
     Example:
         @pytest.mark.cluster(program=Galera(), speed=5)
@@ -120,7 +118,7 @@ class Galera(MySqlServer):
             "wsrep_cluster_address": "gcomm://{host}",  # `START` adds the present members.
             "wsrep_node_address": "{host}",
             "wsrep_node_name": "{name}",
-            **schema_settings(self.settings),
+            **schema_settings(self._all_settings),
             **self.settings,
         }
         # A node would give up after 30 s without a majority, and the first has to create its tables.
@@ -130,7 +128,7 @@ class Galera(MySqlServer):
             ["./start", "{links}", str(found.server)],
             files={
                 "start": START,
-                "my.cnf": f"[mariadb]\n{as_lines(settings)}{last_line}",
+                **self._option_files("mariadb", settings, last_line),
                 "accounts.sql": File(literally(self._accounts()), mode=0o600),
             },
             env={

@@ -1,19 +1,21 @@
 """A MongoDB replica set."""
 
-import json
-from collections.abc import Callable, Mapping, Sequence
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan, Refused, ReplicatedStore
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.mongodb_wire import MongoWire
+from cutheal.systems.config_entries import Entry, as_json, read_yaml, verbatim
+from cutheal.systems.config_file import WithConfigFile
 from cutheal.systems.members import number_of
 from cutheal.systems.ready_made import (
     OWN_NAME,
     Functions,
-    ReadyMade,
     free_port,
     majority_problem,
     require_majority_for_removal,
@@ -59,13 +61,22 @@ REPLICA_SET_SETTINGS = (
 )
 """The settings that belong in the configuration of the replica set instead of that of a server."""
 
+OF_MACHINE = re.compile(
+    r"""
+      net\.(bindipall|(unixdomainsocket|tls|ssl)\..*) | replication\.replset | sharding\..*
+    | processmanagement\..* | systemlog\.(path|destination|logappend|logrotate|syslogfacility)
+    | security\.(?!javascriptenabled).* | auditlog\..* | cloud\..* | setparameter\.\w*host
+    """,
+    re.VERBOSE,
+)
+
 
 @dataclass(frozen=True)
-class MongoReplicaSet(ReadyMade):
+class MongoReplicaSet(WithConfigFile):
     """A MongoDB replica set of three members, named "rs0".
 
     `settings` are those of mongod.conf, nested or with dotted names, and those of the replica set, such as
-    `electionTimeoutMillis`. See `ReadyMade` for the arguments.
+    `electionTimeoutMillis`. `config_file` is a mongod.conf. See `ReadyMade` for the other arguments.
 
     Example:
         @pytest.mark.cluster(program=MongoReplicaSet(), speed=5)
@@ -91,6 +102,13 @@ class MongoReplicaSet(ReadyMade):
     )
     takes_lists = True
 
+    def _read_entries(self, path: Path) -> Iterable[Entry]:
+        # MongoDB converts a word by the type of its setting, so the mode "off" is no boolean.
+        return [entry for entry in read_yaml(path, as_strings=True) if entry.value not in ("", {})]
+
+    def _is_of_machine(self, name: str) -> bool:
+        return bool(OF_MACHINE.fullmatch(name))
+
     def _settings_problem(self) -> str | None:
         if self._setting("net.tls.mode") == "requireTLS" or self._setting("net.ssl.mode") == "requireSSL":
             return "cutheal connects without TLS, so set net.tls.mode to preferTLS"
@@ -114,6 +132,7 @@ class MongoReplicaSet(ReadyMade):
             "storage.dbPath": "{data_dir}",
             "replication.replSetName": REPLICA_SET,
             "replication.oplogSizeMB": 990,  # The default is a share of the free space of the disk.
+            **{entry.name: verbatim(entry.value) for entry in self._entries},
             **{
                 name: unquoted(value)
                 for name, value in flattened(self.settings).items()
@@ -122,8 +141,7 @@ class MongoReplicaSet(ReadyMade):
         }
         command = Command(
             [str(self.installation().server), "--config", "mongod.conf"],
-            # JSON is a subset of YAML.
-            files={"mongod.conf": json.dumps(nested(settings), indent=1, default=str)},
+            files={"mongod.conf": as_json(nested(settings))},
             netns=True,
             port=port,
         )

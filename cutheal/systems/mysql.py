@@ -37,7 +37,7 @@ from cutheal.systems.mysql_dialects import (
 from cutheal.systems.mysql_server import LIST_TIME_ZONES, PROBE, MySqlServer, schema_settings, time_zone_tool
 from cutheal.systems.operated import READ_PRIMARY, Operated, set_primary
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, Functions, free_port
-from cutheal.systems.settings import as_count, as_lines, is_on
+from cutheal.systems.settings import as_count, is_on
 from cutheal.systems.software import Installation, client_library
 
 START = f"""#!/bin/sh
@@ -98,7 +98,7 @@ class MySQL(MySqlServer, Operated):
     """A MySQL or MariaDB primary with one replica behind one address, as a managed service has them.
 
     `settings` are those of my.cnf. Only a failover or a drill promotes a replica. It takes the arguments
-    of `ReadyMade`, and `user`, `password` and `database`.
+    of `ReadyMade`, and `config_file`, `user`, `password` and `database`.
 
     Example:
         @pytest.mark.cluster(program=MySQL())
@@ -153,7 +153,7 @@ class MySQL(MySqlServer, Operated):
             **NODE_SETTINGS,
             "log-bin": "binlog",
             **dialect.settings,
-            **schema_settings(self.settings),
+            **schema_settings(self._all_settings),
             **self.settings,
         }
         socket = "data/socket"
@@ -168,7 +168,7 @@ class MySQL(MySqlServer, Operated):
             [str(found.server), client],
             files={
                 "start": START,
-                "my.cnf": f"[mysqld]\n{as_lines(settings)}",
+                **self._option_files("mysqld", settings),
                 "accounts.sql": File(literally(self._accounts()), mode=0o600),
             },
             env={

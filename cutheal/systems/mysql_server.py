@@ -1,13 +1,17 @@
 """What `MySQL` and `Galera` have in common."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
-from cutheal import NotInstalled
+from cutheal import File, NotInstalled, ProgramError
 from cutheal.systems.accounts import WithAccount
-from cutheal.systems.settings import all_problems, comparable, flattened, is_on, unquoted
+from cutheal.systems.config_entries import Entry, as_copy
+from cutheal.systems.config_file import LEADS_OUTSIDE, WithConfigFile
+from cutheal.systems.mysql_file import OF_MACHINE, OF_MACHINE_IN_PROVIDER, read_my_cnf, with_value
+from cutheal.systems.settings import all_problems, as_lines, comparable, is_on, unquoted
 from cutheal.systems.software import Installation
 
 PROBE = "DROP DATABASE IF EXISTS `cutheal probe`"
@@ -36,8 +40,46 @@ LIST_TIME_ZONES = r"""list_time_zones() {{
 
 
 @dataclass(frozen=True)
-class MySqlServer(WithAccount):
+class MySqlServer(WithConfigFile, WithAccount):
     """The base class of systems that consist of MySQL or MariaDB servers."""
+
+    def _read_entries(self, path: Path) -> Iterable[Entry]:
+        try:
+            server = self.installation()
+        except ProgramError:  # The file is read again when a cluster starts, after any download.
+            server = None
+        return read_my_cnf(path, server)
+
+    def _is_of_machine(self, name: str) -> bool:
+        return bool(OF_MACHINE.fullmatch(name))
+
+    def _is_cumulative(self, name: str) -> bool:
+        return comparable(name) == "plugin_load_add"
+
+    def _adapt(self, entry: Entry) -> Entry | None:
+        name, value = comparable(entry.name), unquoted(entry.value or "")
+        if name == "log_bin" and "/" in value:  # The path also switches the log on.
+            return with_value(entry, "binlog")
+        if name == "wsrep_provider_options":
+            parts = value.split(";")
+            kept = [part for part in parts if not _is_provider_option_of_machine(part)]
+            return entry if kept == parts else with_value(entry, ";".join(kept))
+        return super()._adapt(entry)
+
+    def _option_files(self, group: str, settings: Mapping[str, Any], end: str = "") -> dict[str, str | File]:
+        """Return my.cnf, in which the team's file overrides only cutheal's defaults among some settings."""
+        if not self.config_file:
+            return {"my.cnf": f"[{group}]\n{as_lines(settings)}{end}"}
+        last = {
+            name: value
+            for name, value in settings.items()
+            if name in self.settings or self._is_reserved(name) or self._is_of_machine(comparable(name))
+        }
+        first = {name: value for name, value in settings.items() if name not in last}
+        return {
+            "my.cnf": f"[{group}]\n{as_lines(first)}!include {{data_dir}}/team.cnf\n{as_lines(last)}{end}",
+            "team.cnf": as_copy([Entry("", None, "[mysqld]"), *self._entries]),
+        }
 
     def _is_reserved(self, name: str) -> bool:
         switched_off = REPLICATION_OFF.fullmatch(comparable(name))
@@ -46,7 +88,7 @@ class MySqlServer(WithAccount):
     def _setting(self, name: str, default: object = None) -> Any:
         """Return the value of an option. One without a value is on, and a prefix such as skip- negates it."""
         found = default
-        for key, value in flattened(self.settings).items():
+        for key, value in self._all_settings.items():
             given, spelled = "ON" if value is None else unquoted(value), comparable(key)
             if spelled in (comparable(name), f"enable_{comparable(name)}"):
                 found = given
@@ -61,7 +103,7 @@ class MySqlServer(WithAccount):
             if is_on(self._setting(name))
         ]
         problems += [
-            f"{name}: cutheal would not see the settings in other files; add those to the dict"
+            f"{name}: cutheal would not see the settings in other files; use config_file="
             for name in self.settings
             if name.lstrip().startswith("!")
         ]
@@ -85,6 +127,11 @@ class MySqlServer(WithAccount):
         if engine in ("MEMORY", "HEAP"):
             return f"{self.name} is configured to keep no rows on disk (default_storage_engine={engine})"
         return None
+
+
+def _is_provider_option_of_machine(option: str) -> bool:
+    name = option.partition("=")[0].strip()
+    return bool(OF_MACHINE_IN_PROVIDER.fullmatch(name) or LEADS_OUTSIDE.search(option))
 
 
 def schema_settings(settings: Mapping[str, Any]) -> dict[str, Any]:

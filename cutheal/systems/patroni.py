@@ -4,7 +4,7 @@ import json
 import re
 import shlex
 import signal
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -22,11 +22,21 @@ from cutheal import (
     Unreachable,
     Unsupported,
 )
-from cutheal.systems import etcd, postgres_server
+from cutheal.systems import etcd, postgres_file, postgres_server
 from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S
+from cutheal.systems.config_entries import Entry, as_copy, as_json, verbatim
+from cutheal.systems.patroni_file import (
+    CUSTOM_CONF,
+    DYNAMIC,
+    PARAMETERS,
+    is_parameter,
+    is_portable,
+    read_patroni_yml,
+    setting_of,
+)
 from cutheal.systems.postgres_extensions import find_with_extensions
 from cutheal.systems.postgres_locale import initdb_options, without_initdb_settings
 from cutheal.systems.postgres_server import REJECTION, PostgresServer, forget_standby, require_streaming
@@ -100,8 +110,6 @@ LOCAL_SECTIONS = (
 )
 """PostgreSQL would take a name in one of these for that of an extension, and Patroni would never see it."""
 
-PARAMETERS = "postgresql.parameters."
-
 REJOINING = {
     "use_pg_rewind": True,
     "remove_data_directory_on_rewind_failure": True,
@@ -148,7 +156,8 @@ class Patroni(PostgresServer):
 
     `settings` are those of Patroni's dynamic configuration, and those of postgresql.conf. `bin_dir` may have
     Patroni, PostgreSQL, etcd, or several of them. `version` is that of Patroni, or with a name, as in
-    "postgresql 16", that of PostgreSQL. See `Postgres` and `ReadyMade` for the other arguments.
+    "postgresql 16", that of PostgreSQL. `config_file` is a patroni.yml, or the output of `patronictl
+    show-config`. See `Postgres` and `ReadyMade` for the other arguments.
 
     Example:
         @pytest.mark.cluster(program=Patroni(settings={"synchronous_mode": True}))
@@ -170,6 +179,27 @@ class Patroni(PostgresServer):
 
     def _takes_none(self, name: str) -> bool:
         return _is_dynamic(name) and name.partition(".")[0] in NULLABLE_SETTINGS
+
+    def _read_entries(self, path: Path) -> Iterable[Entry]:
+        return read_patroni_yml(path, [*PATRONI_SETTINGS, "standby_cluster"])
+
+    def _key(self, name: str) -> str:
+        return super()._key(setting_of(name))
+
+    def _is_of_machine(self, name: str) -> bool:
+        return name in postgres_file.INCLUDES or bool(postgres_file.OF_MACHINE.fullmatch(name))
+
+    def _adapt(self, entry: Entry) -> Entry | None:
+        return super()._adapt(entry) if is_parameter(entry.name) or is_portable(entry.name) else None
+
+    @property
+    def _all_settings(self) -> dict[str, Any]:
+        of_file = {
+            setting_of(name): value
+            for name, value, _ in self._entries
+            if is_parameter(name) or (name.startswith(DYNAMIC) and _is_dynamic(setting_of(name)))
+        }
+        return of_file | flattened(self.settings)
 
     def _crash_problem(self, nodes: Sequence[Node]) -> str | None:
         for node in nodes:
@@ -198,17 +228,16 @@ class Patroni(PostgresServer):
     def _dynamic(self) -> dict[str, Any]:
         """Its settings for Patroni itself, as YAML would read them."""
         return nested(
-            {name: _as_yaml(value) for name, value in flattened(self.settings).items() if _is_dynamic(name)}
+            {name: _as_yaml(value) for name, value in self._all_settings.items() if _is_dynamic(name)}
         )
 
-    @property
-    def _parameters(self) -> dict[str, Any]:
+    def _parameters_in(self, settings: Mapping[str, Any]) -> dict[str, Any]:
         own = {
             name.removeprefix(PARAMETERS): value
-            for name, value in flattened(self.settings).items()
+            for name, value in flattened(settings).items()
             if not _is_dynamic(name)
         }
-        return without_initdb_settings(as_parameters(own))
+        return super()._parameters_in(own)
 
     def _missing_standbys(self, standbys: Sequence[str]) -> str | None:
         if not self._dynamic.get("synchronous_mode"):
@@ -258,10 +287,10 @@ class Patroni(PostgresServer):
         store = {name: replace(member, leader=None) for name, member in self._etcd().programs(prefix).items()}
         command = Command(
             ["./start", str(patroni.server), postgres.tool("pg_ctl")],
-            # JSON is a subset of YAML.
             files={
                 "start": START,
-                "patroni.yml": json.dumps(self._config(list(store), postgres), indent=1),
+                "patroni.yml": as_json(self._with_file(self._config(list(store), postgres))),
+                "custom.conf": as_copy(entry for entry in self._entries if entry.line),
                 "account.sql": self._account_file(),
             },
             env=_login_variables(self.password) if self.password else {},
@@ -277,10 +306,17 @@ class Patroni(PostgresServer):
         )
         return dict.fromkeys(self._names(prefix, "pg"), member) | store
 
+    def _with_file(self, config: Mapping[str, Any]) -> dict[str, Any]:
+        """Add the entries of the file in their own sections, on which their precedence depends."""
+        of_file = {name: verbatim(value) for name, value, line in self._entries if not line}
+        if any(entry.line for entry in self._entries):
+            of_file[CUSTOM_CONF] = "{data_dir}/custom.conf"
+        return nested(flattened(config) | of_file, innermost=["parameters"])
+
     def _config(self, etcd_names: Sequence[str], postgres: Installation) -> dict[str, Any]:
         dynamic = self._dynamic
         own = dynamic.pop("postgresql", {})
-        own["parameters"] = {"unix_socket_directories": "", **self._parameters}
+        own["parameters"] = {"unix_socket_directories": "", **self._parameters_in(self.settings)}
         # Those in the section `postgresql` stay dynamic only, so that the REST API can change them.
         parameters = as_parameters(
             {

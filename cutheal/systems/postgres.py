@@ -3,7 +3,7 @@
 import os
 import shlex
 import signal
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -13,9 +13,11 @@ from cutheal import ExternalProgram, File, Node, Unsupported
 from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
+from cutheal.systems.config_entries import Entry, as_copy
 from cutheal.systems.either_mode import SOCKET_DIRECTORY, EitherMode
 from cutheal.systems.members import READ_PEERS, number_of, oldest_member, peers_of
 from cutheal.systems.postgres_extensions import find_with_extensions
+from cutheal.systems.postgres_file import INCLUDES, OF_MACHINE, read_postgresql_conf
 from cutheal.systems.postgres_locale import initdb_options
 from cutheal.systems.postgres_server import (
     OWN_RULES,
@@ -50,7 +52,7 @@ if [ ! -e data ]; then
     if [ {{name}} = "$FIRST" ] || [ -e founder ] && [ ! -e standby ]; then
         eval "$INITDB" --pgdata=new --username=postgres --auth=trust --no-sync
         [ ! -s account.sql ] || "$1" --single -F -D new -c exit_on_error=on postgres < account.sql
-        echo "include_if_exists '../standbys.conf'" >> new/postgresql.conf && sync new/postgresql.conf
+        echo "include_if_exists '../cutheal.conf'" >> new/postgresql.conf && sync new/postgresql.conf
     else
         until "$BASEBACKUP" --pgdata=new --checkpoint=fast --dbname="$PRIMARY"; do sleep 0.2; done
         touch new/standby.signal && sync new/standby.signal new
@@ -98,7 +100,9 @@ DEFAULT_WAL_SENDERS = 10
 RELOADS_HOSTS_SINCE = (13,)
 
 CHANGED_STANDBYS = "changed_standbys.conf"
-"""It overrides standbys.conf, which every start writes again."""
+"""It overrides cutheal.conf, which every start writes again."""
+
+SHARED_MEMORY_SETTINGS = ("shared_memory_type", "dynamic_shared_memory_type")
 
 KEPT_LOG_SETTINGS = ("wal_keep_size", "wal_keep_segments")
 
@@ -120,7 +124,8 @@ class Postgres(PostgresServer, EitherMode):
     """A PostgreSQL primary with one standby. Only a failover or a drill promotes a standby.
 
     `settings` are those of postgresql.conf, and the locale options of initdb. `extensions` lists the names
-    that CREATE EXTENSION has to find, such as "vector". See `ReadyMade` for the other arguments.
+    that CREATE EXTENSION has to find, such as "vector". `config_file` is a postgresql.conf. See `ReadyMade`
+    for the other arguments.
 
     Example:
         @pytest.mark.cluster(program=Postgres())
@@ -138,12 +143,22 @@ class Postgres(PostgresServer, EitherMode):
     def _takes_none(self, name: str) -> bool:
         return False
 
+    def _read_entries(self, path: Path) -> Iterable[Entry]:
+        return read_postgresql_conf(path)
+
+    def _is_of_machine(self, name: str) -> bool:
+        shares_memory = name in SHARED_MEMORY_SETTINGS and not self._uses_namespaces
+        return shares_memory or bool(OF_MACHINE.fullmatch(name))
+
     def _settings_problem(self) -> str | None:
+        refused = [*INCLUDES, *(["config_file"] if self.config_file else [])]
+        files = ", ".join(name for name in refused if name in self._parameters)
         is_open = not (self._uses_namespaces or self._uses_unix_socket or self.password)
         return all_problems(
             super()._settings_problem(),
             replication_problem(self._parameters, self.nodes - 1),
             OPEN_WITH_TLS if is_open else None,
+            f"{files}: name one file with config_file=, and let that include the others" if files else None,
         )
 
     @property
@@ -168,12 +183,15 @@ class Postgres(PostgresServer, EitherMode):
         settings = {
             "port": port,
             "listen_addresses": "*" if self._uses_namespaces else "{host}",
-            "unix_socket_directories": "",
             **self._more_senders,
             # A killed server would leave its files in the machine's /dev/shm.
             **({} if self._uses_namespaces else {"dynamic_shared_memory_type": "mmap"}),
             **kept_log,
-            **self._parameters,
+        }
+        # The command line would override the file.
+        settings = {name: value for name, value in settings.items() if name not in self._parameters} | {
+            "unix_socket_directories": "",
+            **self._parameters_in(self.settings),
         }
         rules = self._hba
         if self._uses_unix_socket:
@@ -185,10 +203,10 @@ class Postgres(PostgresServer, EitherMode):
             del settings["default_transaction_read_only"]  # The command line would override `FENCE`.
         files = {"start": START, "pg_hba.conf": "\n".join(rules), "account.sql": self._account_file()}
         if "config_file" not in settings:  # On the command line, the names would override `hold_writes`.
-            standbys = quoted(as_text(settings.pop("synchronous_standby_names", ""), "on", "off"))
-            files["standbys.conf"] = literally(
-                f"synchronous_standby_names = {standbys}\ninclude '{CHANGED_STANDBYS}'\n"
-            )
+            settings.pop("synchronous_standby_names", None)
+            standbys = f"synchronous_standby_names = {quoted(self._standby_names([], []))}"
+            lines = literally(f"{standbys}\ninclude '{CHANGED_STANDBYS}'\n")
+            files["cutheal.conf"] = as_copy(self._entries, lines)
             files[CHANGED_STANDBYS] = File("", overwrite=False)
         options = [f"--{name}={as_text(value, 'on', 'off')}" for name, value in settings.items()]
         locale = [f"--{name}={value}" for name, value in initdb_options(self.settings).items()]

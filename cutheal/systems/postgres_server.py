@@ -21,6 +21,7 @@ from cutheal import (
 from cutheal.systems import libpq
 from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.config_file import WithConfigFile
 from cutheal.systems.members import count_replicas, peers_of
 from cutheal.systems.postgres_extensions import parse_extensions
 from cutheal.systems.postgres_locale import initdb_options, without_initdb_settings
@@ -86,7 +87,7 @@ FLUSH = "SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(tr
 
 
 @dataclass(frozen=True)
-class PostgresServer(WithAccount):
+class PostgresServer(WithConfigFile, WithAccount):
     """The base class of systems that consist of a PostgreSQL primary and its standbys."""
 
     nodes: int = 2
@@ -99,6 +100,7 @@ class PostgresServer(WithAccount):
         r"(?<=FATAL:  )(could not (access|load|map|create|open (log|directory))|private key file"
         r"|WAL \w+ .*wal_level|parameter \S+ cannot|.* must be (at least|less than)|.*recovery.target).*"
         r"|(?<=^postgres: )(.* must be |could not access ).*"
+        r"|(?<=LOG:  ).*(?=(\n.*){1,20}FATAL:  configuration file .* contains errors)"
     )
     needs_majority = False
     _highest_minor = 29
@@ -120,8 +122,11 @@ class PostgresServer(WithAccount):
 
     @property
     def _parameters(self) -> dict[str, Any]:
-        """Its settings for postgresql.conf."""
-        return without_initdb_settings(as_parameters(self.settings))
+        """All of the user's settings for postgresql.conf."""
+        return self._parameters_in(self._all_settings)
+
+    def _parameters_in(self, settings: Mapping[str, Any]) -> dict[str, Any]:
+        return without_initdb_settings(as_parameters(settings))
 
     def url(self, addresses: Sequence[HostPort]) -> str:
         # libpq also takes the servers before the path, but SQLAlchemy and Python's own parser do not.

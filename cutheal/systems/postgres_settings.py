@@ -15,7 +15,7 @@ COUNTED_STANDBYS = re.compile(r"\s*(?:first|any)?\s*(\d+)\s*\((.*)\)\s*", re.IGN
 
 def as_parameters(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return settings under the names and with the values that the server would read from its file."""
-    return {name.lower().replace("-", "_"): _parse(value) for name, value in flattened(settings).items()}
+    return {name.lower().replace("-", "_"): parse_value(value) for name, value in flattened(settings).items()}
 
 
 def quoted(text: str) -> str:
@@ -69,7 +69,8 @@ def replication_problem(parameters: Mapping[str, Any], standbys: int) -> str | N
     return all_problems(*problems)
 
 
-def _parse(value: Any) -> Any:
+def parse_value(value: Any) -> Any:
+    """Return a value without the quotes and escapes of the server's file."""
     match = QUOTED.fullmatch(value) if isinstance(value, str) else None
     return ESCAPE.sub(_unescape, match[1]) if match else value
 

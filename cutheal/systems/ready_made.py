@@ -123,8 +123,9 @@ class ReadyMade(DistributedSystem):
         self._settle_netns()
         if named := self._named_version:  # As text, 16 equals "16".
             object.__setattr__(self, "version", str(named))
+        self._load()
         self._check_settings()
-        if self.settings and self.last_words:  # It starts with the defaults, so the settings are the cause.
+        if self._sources and self.last_words:  # It starts with the defaults, so the settings are the cause.
             object.__setattr__(self, "rejection", f"{self.rejection}|{self.last_words}")
 
     @abstractmethod
@@ -163,6 +164,24 @@ class ReadyMade(DistributedSystem):
             download.fetch(tell)
         except ProgramError as error:
             raise error.with_traceback(None) from None  # The message says it all, and the frames have URLs.
+
+    def _load(self) -> None:
+        """Read the files that its arguments name, before the settings are checked."""
+
+    @property
+    def _all_settings(self) -> dict[str, Any]:
+        """The user's settings from all arguments, under dotted names. A later one overrides the others."""
+        return flattened(self.settings)
+
+    @property
+    def _sources(self) -> list[str]:
+        """The names of the user's files and settings. Without any, it has the defaults."""
+        return list(flattened(self.settings))
+
+    @property
+    def _arguments(self) -> str:
+        """The arguments that can have a setting, for messages."""
+        return "settings"
 
     def _settle_netns(self) -> None:
         system = type(self).__name__
@@ -209,7 +228,7 @@ class ReadyMade(DistributedSystem):
         if bare:
             problems.append(f"{', '.join(bare)}: expected a value, got None; give one, or leave the name out")
         if problem := all_problems(*problems, self._settings_problem()):
-            raise ProgramError(f"{type(self).__name__}: settings: {problem}")
+            raise ProgramError(f"{type(self).__name__}: {self._arguments}: {problem}")
 
     def _is_reserved(self, name: str) -> bool:
         return comparable(name) in map(comparable, self.reserved)
@@ -224,7 +243,7 @@ class ReadyMade(DistributedSystem):
 
     def _setting(self, name: str, default: object = None) -> Any:
         """Return the value of one of its settings, however the user has spelled and quoted that."""
-        given = {comparable(key): value for key, value in flattened(self.settings).items()}
+        given = {comparable(key): value for key, value in self._all_settings.items()}
         return unquoted(given.get(comparable(name), default))
 
     @contextmanager
@@ -233,12 +252,12 @@ class ReadyMade(DistributedSystem):
         try:
             yield
         except NO_ANSWER as error:
-            if self.settings and re.search(refusal, str(error)):
+            if self._sources and re.search(refusal, str(error)):
                 raise self._cannot_form(str(error)) from None
             raise
 
     def _cannot_form(self, cause: str) -> ProgramError:
-        names = ", ".join(flattened(self.settings))
+        names = ", ".join(self._sources)
         return ProgramError(f"{self.name} cannot form with its settings ({names}): {' '.join(cause.split())}")
 
     def _names(self, prefix: str, stem: str) -> list[str]:

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
 
-from cutheal import REDIS, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan
+from cutheal import REDIS, Clients, Command, ExternalProgram, HostPort, Node, NodePlan
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
 from cutheal.systems.ready_made import (
@@ -23,7 +23,6 @@ from cutheal.systems.redis_server import (
     LOSS_IN_RESTART,
     RedisServer,
     add_and_wait,
-    as_options,
     replication_offsets,
 )
 from cutheal.systems.redis_shard_client import ShardClient
@@ -54,7 +53,8 @@ class Member(NamedTuple):
 class RedisCluster(RedisServer):
     """Three Redis or Valkey primaries, each with a replica. Further nodes become further replicas.
 
-    `settings` are those of redis.conf. Each key has its own leader. See `ReadyMade` for the arguments.
+    `settings` are those of redis.conf, and `config_file` is such a file. Each key has its own leader. See
+    `ReadyMade` for the other arguments.
 
     Example:
         @pytest.mark.cluster(program=RedisCluster(), speed=10)
@@ -78,8 +78,8 @@ class RedisCluster(RedisServer):
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         port = free_port(6379)
         own = {"port": port, "cluster-enabled": True, "cluster-announce-ip": "{host}"}
-        argv = [str(self.installation().server), "account.conf", *as_options(own, self.settings)]
-        files = {"account.conf": File(self._account_lines(), mode=0o600)}
+        argv = [str(self.installation().server), "base.conf", *self._options(own, self.settings)]
+        files = {"base.conf": self._base_file()}
         server = self._redis(
             Command(argv, files=files, netns=True, port=port), leader=_owns_key, timeout_s=15
         )

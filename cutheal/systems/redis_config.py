@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from cutheal.systems.config_entries import Entry, bad_line, read_lines
 from cutheal.systems.settings import as_text, comparable
 
 ARGUMENT = re.compile(r""" "((?:[^"\\]|\\.)*)"(?!\S) | '((?:\\'|[^'])*)'(?!\S) | (\S+) """, re.VERBOSE)
@@ -13,6 +14,17 @@ ESCAPE = re.compile(r"\\(?:x([0-9a-fA-F]{2})|(.))")
 CONTROL_CHARACTERS = dict(zip("abnrt", "\a\b\n\r\t", strict=True))
 
 WILDCARD = re.compile(r"[*?[]")
+
+OF_MACHINE = re.compile(
+    r"""
+      bind_source_addr | unixsocket\w* | protected_mode | tls_\w+ | rdma_\w+
+    | (replica|cluster)_announce_\w+ | cluster_(enabled|port|preferred_endpoint_type)
+    | pidfile | supervised | syslog_\w+
+    | (master|primary)(auth|user) | aclfile
+    """,
+    re.VERBOSE,
+)
+"""The settings that cutheal replaces in a team's file, besides those that it refuses in `settings`."""
 
 
 class Directive(NamedTuple):
@@ -42,6 +54,31 @@ def directives_of(settings: Mapping[str, Any]) -> list[Directive]:
     return [line for directive in given for line in _expand(directive)]
 
 
+def read_redis_conf(path: Path) -> list[Entry]:
+    """Return the entries of a team's file, with their values still in quotes. Raises UnreadableFile."""
+    return read_lines(path, _parse)
+
+
+def _parse(path: Path, lines: Sequence[str]) -> Iterator[Entry | Path]:
+    for number, line in enumerate(map(str.strip, lines), 1):
+        if not line or line.startswith("#"):
+            continue
+        name, *arguments = arguments_of(line)
+        if name.lower() != "include":
+            yield Entry(name.lower(), ARGUMENT.sub("", line, count=1).strip(), line)
+        elif len(arguments) != 1:
+            raise bad_line(path, number, "one path after include")
+        else:
+            yield from (path.parent / match for match in _matches(arguments[0], path.parent))
+
+
+def _matches(pattern: str, directory: Path | None = None) -> list[str]:
+    if not WILDCARD.search(pattern):
+        return [pattern]
+    # pathlib would match hidden files.
+    return sorted(glob.glob(pattern.replace("[^", "[!"), root_dir=directory))  # noqa: PTH207
+
+
 def _expand(directive: Directive) -> Iterator[Directive]:
     if not directive.has_name("include") or directive.is_cycle:
         yield directive
@@ -62,9 +99,7 @@ def _read(pattern: str) -> str | None:
     """
     if not pattern.startswith("/"):
         return None
-    paths = [pattern]
-    if WILDCARD.search(pattern):
-        paths = sorted(glob.glob(pattern.replace("[^", "[!")))  # noqa: PTH207 - pathlib matches hidden files
+    paths = _matches(pattern)
     if not paths and "{" in pattern:
         return None
     try:

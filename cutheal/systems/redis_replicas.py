@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from cutheal import Clients, ExternalProgram, File, Node, NodePlan
+from cutheal import Clients, ExternalProgram, Node, NodePlan
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.either_mode import SOCKET_DIRECTORY, route
 from cutheal.systems.members import count_replicas
@@ -16,7 +16,6 @@ from cutheal.systems.redis_server import (
     LOSS_IN_FAILOVER,
     RedisServer,
     add_and_wait,
-    as_options,
     call_or_refuse,
     is_primary,
     read_from_primary,
@@ -48,7 +47,7 @@ class Redis(RedisServer, Operated):
     """A Redis or Valkey primary with one replica behind one address, as a managed service has them.
 
     `settings` are those of redis.conf. Only a failover or a drill promotes a replica. It takes the
-    arguments of `ReadyMade`, and `user`, `password` and `database`.
+    arguments of `ReadyMade`, and `config_file`, `user`, `password` and `database`.
 
     Example:
         @pytest.mark.cluster(program=Redis())
@@ -76,13 +75,13 @@ class Redis(RedisServer, Operated):
             addresses |= {"bind": "{host}", "replica-announce-port": port}
         server = [
             str(self.installation().server),
-            "account.conf",
-            *as_options(addresses, self.settings),
+            "base.conf",
+            *self._options(addresses, self.settings),
             *(() if self._uses_namespaces else ONLY_UNIX_SOCKET),  # An included file may name the port too.
         ]
         command = self._command(
             server,
-            files={"start": START, "account.conf": File(self._account_lines(), mode=0o600)},
+            files={"start": START, "base.conf": self._base_file()},
             env={"FIRST": names[0]},
             port=port,
             unix_socket=None if self._uses_namespaces else SOCKET,

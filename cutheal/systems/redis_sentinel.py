@@ -23,7 +23,6 @@ from cutheal.systems.redis_server import (
     SERVICE,
     RedisServer,
     add_and_wait,
-    as_options,
     call_or_refuse,
     is_primary,
     read_from_primary,
@@ -53,7 +52,10 @@ LOSS_IN_WIPE = (
 
 START_SERVER = """#!/bin/sh
 # Sentinel has the servers rewrite this file, so that they keep their roles across a restart.
-[ -e redis.conf ] || (umask 077; echo "$1" | cat - account.conf > redis.conf)
+if [ ! -e redis.conf ] || [ "$(cksum < base.conf)" != "$(cat base.sum)" ]; then  # An upgrade changes it.
+    [ ! -e redis.conf ] && role=$1 || role=$(grep '^replicaof ' redis.conf)
+    (umask 077; echo "$role" | cat - base.conf > redis.conf; cksum < base.conf > base.sum)
+fi
 server=$2; shift 2
 exec "$server" redis.conf "$@"
 """
@@ -64,7 +66,8 @@ class RedisSentinel(RedisServer):
     """A Redis or Valkey primary with one replica, and three sentinels that monitor it as "mymaster".
 
     `settings` are those of redis.conf, and Sentinel's `down-after-milliseconds`, `failover-timeout`,
-    `parallel-syncs` and `quorum`. `cluster.addresses` are the sentinels. See `ReadyMade` for the arguments.
+    `parallel-syncs` and `quorum`. `config_file` is the servers' redis.conf. `cluster.addresses` are the
+    sentinels. See `ReadyMade` for the other arguments.
 
     Example:
         @pytest.mark.cluster(program=RedisSentinel())
@@ -115,11 +118,11 @@ class RedisSentinel(RedisServer):
             for name, value in self.settings.items()
             if comparable(name) not in map(comparable, SENTINEL_DEFAULTS)
         }
-        argv = [str(self.installation().server), *as_options({"port": port}, settings)]
+        argv = [str(self.installation().server), *self._options({"port": port}, settings)]
         return Command(
             ["./start", f"replicaof {host_of(names[0])} {port}", *argv],
             argv_of={names[0]: ["./start", "", *argv]},
-            files={"start": START_SERVER, "account.conf": File(self._account_lines(), mode=0o600)},
+            files={"start": START_SERVER, "base.conf": self._base_file()},
             netns=True,
             port=port,
         )

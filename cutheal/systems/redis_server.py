@@ -5,15 +5,19 @@ from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
+from pathlib import Path
 from typing import Any, ClassVar
 
-from cutheal import Command, ExternalProgram, HostPort, Node, Refused, ReplicatedStore, Unreplicated
+from cutheal import Command, ExternalProgram, File, HostPort, Node, Refused, ReplicatedStore, Unreplicated
+from cutheal.output.masking import learn
 from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
+from cutheal.systems.config_entries import Entry, as_copy
+from cutheal.systems.config_file import WithConfigFile
 from cutheal.systems.ready_made import free_port
-from cutheal.systems.redis_config import Directive, arguments_of, directives_of
-from cutheal.systems.settings import all_problems, as_count, is_on, reserved_problem
+from cutheal.systems.redis_config import OF_MACHINE, Directive, arguments_of, directives_of, read_redis_conf
+from cutheal.systems.settings import all_problems, as_count, comparable, is_on, reserved_problem
 from cutheal.systems.software import Installation, Software, client_library
 
 SOFTWARE = Software(
@@ -80,7 +84,7 @@ UNREAD_FILE = ", unless an included file that cutheal cannot read changes that"
 
 
 @dataclass(frozen=True)
-class RedisServer(WithAccount):
+class RedisServer(WithConfigFile, WithAccount):
     """The base class of systems that consist of Redis or Valkey servers."""
 
     client_errors = ("redis:RedisError", "redis.exceptions:RedisClusterException", "valkey:ValkeyError")
@@ -106,6 +110,29 @@ class RedisServer(WithAccount):
 
     def _takes_none(self, name: str) -> bool:
         return False
+
+    def _read_entries(self, path: Path) -> Iterable[Entry]:
+        entries = read_redis_conf(path)
+        for rule in (word for entry in entries if entry.name == "user" for word in arguments_of(entry.value)):
+            if rule.startswith((">", "<", "#")):
+                learn(rule[1:])
+        return entries
+
+    def _key(self, name: str) -> str:
+        return comparable(name).replace("slave", "replica")
+
+    def _is_of_machine(self, name: str) -> bool:
+        return bool(OF_MACHINE.fullmatch(name))
+
+    def _is_cumulative(self, name: str) -> bool:
+        return comparable(name) == "client_output_buffer_limit"  # Each class of clients has its own line.
+
+    def _adapt(self, entry: Entry) -> Entry | None:
+        arguments = arguments_of(entry.value)
+        if entry.name == "user":
+            return None if arguments[:1] in (["default"], [self.user]) else entry
+        is_kept = entry.name == "loadmodule" or super()._adapt(entry._replace(value=",".join(arguments)))
+        return entry if is_kept else None
 
     def _settings_problem(self) -> str | None:
         problems = []
@@ -152,7 +179,12 @@ class RedisServer(WithAccount):
 
     def _directives(self, name: str) -> list[Directive]:
         """Return the lines of its configuration that have a name. The last one overrides the others."""
-        return [directive for directive in directives_of(self.settings) if directive.has_name(name)]
+        return [directive for directive in self._all_directives if directive.has_name(name)]
+
+    @property
+    def _all_directives(self) -> list[Directive]:
+        of_file = [Directive(entry.name, arguments_of(entry.value)) for entry in self._entries]
+        return [*of_file, *directives_of(self.settings)]
 
     def _setting(self, name: str, default: object = None) -> Any:
         """Return the value that a setting has in the end, which may come from an included file."""
@@ -161,7 +193,7 @@ class RedisServer(WithAccount):
 
     def _is_unknown(self, name: str) -> bool:
         """Return whether a file that cutheal cannot read may have the last word on a setting."""
-        candidates = [line for line in directives_of(self.settings) if line.is_unread or line.has_name(name)]
+        candidates = [line for line in self._all_directives if line.is_unread or line.has_name(name)]
         return bool(candidates) and candidates[-1].is_unread
 
     @property
@@ -231,6 +263,20 @@ class RedisServer(WithAccount):
             **options,
         )
 
+    def _base_file(self) -> File:
+        """Return a server's file, which its command line overrides."""
+        return as_copy(self._entries, self._account_lines())
+
+    def _options(self, own: Mapping[str, Any], settings: Mapping[str, Any]) -> list[str]:
+        """Return cutheal's and the user's settings for the command line, where they override all files."""
+        given = {*settings, *(entry.name for entry in self._entries)}
+        # The user's settings keep their order, which decides whether they override an included file.
+        earlier = {name: value for name, value in {**DEFAULTS, **own}.items() if name not in given}
+        options = []
+        for name, value in {**earlier, **settings}.items():
+            options += [f"--{name.lstrip('-')}", *(arguments_of(value) or [""])]
+        return options
+
     def _account_lines(self, *, is_sentinel: bool = False) -> str:
         """Return lines for a configuration file. On the command line, other users could read them."""
         secret = "".join(f"\\x{byte:02x}" for byte in (self.password or "").encode())
@@ -265,16 +311,6 @@ class RedisServer(WithAccount):
         tool = self.installation().tool("redis-cli", "valkey-cli")
         connect = partial(RedisCli, tool, password=self.password, database=database)
         return self._program(command, connect, ready=self._has_loaded, **options)
-
-
-def as_options(own: Mapping[str, Any], settings: Mapping[str, Any]) -> list[str]:
-    """Return cutheal's and the user's settings for the command line, where they override a rewritten file."""
-    # The user's settings keep their order, which decides whether they override an included file.
-    earlier = {name: value for name, value in {**DEFAULTS, **own}.items() if name not in settings}
-    options = []
-    for name, value in {**earlier, **settings}.items():
-        options += [f"--{name.lstrip('-')}", *(arguments_of(value) or [""])]
-    return options
 
 
 def call_or_refuse(client: Any, *words: str) -> Any:

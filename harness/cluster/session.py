@@ -307,7 +307,7 @@ class Session:
             if deployment.systems:
                 from cutheal.harness.cluster.systems.formation import finish_forming
 
-                finish_forming(deployment)
+                finish_forming(deployment, cluster.parts.observations)
         except NodeDied as died:
             from cutheal.harness.cluster.systems.formation import raise_if_rejected
 

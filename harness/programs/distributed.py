@@ -224,6 +224,15 @@ class DistributedSystem(ABC):
         return False
 
     @property
+    def facts(self) -> Sequence[str]:
+        """What a test should know about how it runs. The report has these texts, and `-v` prints them.
+
+        Example:
+            return ["the servers run without TLS"]
+        """
+        return []
+
+    @property
     def outage_loss(self) -> str | None:
         """Why its servers return from a clean stop without their data, if they do. A drill says this.
 

@@ -13,7 +13,7 @@ from cutheal.harness.plan.start_steps import start_steps
 from cutheal.harness.programs.distributed import DistributedSystem
 from cutheal.harness.programs.protocol import BadSpec, Capability, Program, describe_non_program, is_program
 from cutheal.harness.resolver import platform
-from cutheal.harness.resolver.mappings import Described, resolve_mapping
+from cutheal.harness.resolver.mappings import Described, resolve_mapping, with_current_file
 from cutheal.harness.resolver.nodes import resolve_node, with_ports
 from cutheal.harness.resolver.settings import NODES_DEFAULT, builtin_number, check_count, check_settings
 
@@ -55,6 +55,7 @@ def resolve(  # noqa: PLR0913 - the keywords of the `cluster` mark
         if cp or profile:
             given = "cp=True" if cp else f"profile={profile!r}"
             raise BadSpec(f"{given} has no effect on a ready-made system, or with nodes={{...}}")
+        described = {key: with_current_file(value) for key, value in described.items()}
         specs, problem = resolve_mapping(
             described, has_speed=speed is not None, find_namespace_problem=find_namespace_problem
         )

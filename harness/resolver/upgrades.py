@@ -17,7 +17,7 @@ from cutheal.harness.programs.forms import is_container
 from cutheal.harness.programs.node_plan import NodePlan
 from cutheal.harness.programs.protocol import Program, ProgramError
 from cutheal.harness.resolver.clusters import Description, prepare_systems
-from cutheal.harness.resolver.mappings import in_mode
+from cutheal.harness.resolver.mappings import in_mode, with_current_file
 from cutheal.harness.resolver.nodes import resolve_node, with_ports
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -63,7 +63,7 @@ def new_program_of(new: Description, first: NodeSpec, on_progress: Callable[[str
         if part is None:
             raise ProgramError(f"cannot upgrade {node} to {new.name}: it is not a node of such a system")
         prepare_systems(new, on_progress)
-        new = in_mode(new, netns=first.netns)
+        new = in_mode(with_current_file(new), netns=first.netns)
         program = first.program if new == part.system else _programs_of(part, new)[first.like or node]
     if not protocol.is_program(program):
         raise ProgramError(f"cannot upgrade {node}: {protocol.describe_non_program(program)}")

@@ -13,6 +13,7 @@ from cutheal.harness.faults.cause import maintenance
 from cutheal.harness.machine.logs.logs import Mark
 from cutheal.harness.plan.group import Part
 from cutheal.harness.programs.protocol import ProgramError
+from cutheal.outcomes.verdicts import Case, Observations
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -122,12 +123,14 @@ class Formation:
             raise NotYet(str(error) or type(error).__name__) from None
 
 
-def finish_forming(roster: Roster) -> None:
+def finish_forming(roster: Roster, observations: Observations) -> None:
     """End the start of a cluster's systems, which then count as having run for a while."""
     raise_if_rejected(roster)  # Some servers drop a setting with a warning, and the test would mean nothing.
     for node in roster.nodes:
         if node.state.part and node.state.disk:
             node.state.disk.sync()
+    for part in roster.plan.parts.values():
+        observations.add(Case.DETAIL, *part.system.facts)
 
 
 def raise_if_rejected(roster: Roster) -> None:

@@ -39,7 +39,9 @@ def test_each_node_with_a_private_tmp_reaches_its_own_socket(cluster_factory, tm
     command = Command([sys.executable, str(script), "{name}", path], netns=True, private_tmp=True)
     cluster = cluster_factory(program=ExternalProgram(command, ready=LogLine("bound")), nodes=2, **options)
     try:
-        answers = [cluster.host(name).run([sys.executable, "-c", SOCKET_CLIENT, path]) for name in ("s1", "s2")]
+        answers = [
+            cluster.host(name).run([sys.executable, "-c", SOCKET_CLIENT, path]) for name in ("s1", "s2")
+        ]
         assert [answer.stdout.strip() for answer in answers] == ["s1", "s2"]
         assert not Path(path).exists()
     finally:
