@@ -153,7 +153,8 @@ class _Chain:
         unused_key = stage.keys.new(PROBE)  # A read of a changed key could repair that.
 
         def serves() -> bool:
-            return victim.is_running and stage.client.replicas.read_key(victim.name, unused_key)[0] is Kind.OK
+            is_ready = victim.is_running and stage.are_ready(victim)
+            return is_ready and stage.client.replicas.read_key(victim.name, unused_key)[0] is Kind.OK
 
         poll, reaction_real_s = stage.timing.poll, stage.real_s(REPLICATION_ATTEMPT)
         has_stopped = poll(f"{victim.name} to react", lambda: not serves(), reaction_real_s)

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from functools import partial
 from itertools import cycle, islice
 
 from cutheal.execution.clock import monotonic
@@ -367,15 +368,16 @@ class Stage:
 
     def await_ready(self, *nodes: Node, every_real_s: float = POLL_REAL_S) -> None:
         """Give nodes `for_s` to become ready. A cut may prevent that, so only `settle` insists on it."""
-
-        def are_ready() -> bool:
-            calls = {node.name: node.lifecycle.outline_or_reason for node in nodes}
-            views = self.client.replicas.on_each(calls, "ready=").values()
-            return all(isinstance(view, View) and view.ready for view in views)
-
+        are_ready = partial(self.are_ready, *nodes)
         self.timing.poll(
             "the nodes to be ready", are_ready, self.timing.for_real_s, every_real_s=every_real_s
         )
+
+    def are_ready(self, *nodes: Node) -> bool:
+        """Return whether some nodes say that they are ready."""
+        calls = {node.name: node.lifecycle.outline_or_reason for node in nodes}
+        views = self.client.replicas.on_each(calls, "ready=").values()
+        return all(isinstance(view, View) and view.ready for view in views)
 
     @contextmanager
     def paused(self, node: Node) -> Iterator[None]:
