@@ -96,6 +96,19 @@ def restart_all(cluster):
     cluster.wait_ready(within_s=within_s(cluster))
 
 
+@pytest.fixture
+def installed_etcd():
+    require(Etcd())
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("installed_etcd")
+@pytest.mark.cluster(program=Etcd(nodes=3))
+@pytest.mark.parametrize("scenario", ["replace_node", "grow_and_shrink", "removed_node_returns"])
+def test_a_maintenance_loses_nothing(cluster, scenario):
+    cluster.check_replication(scenario)
+
+
 def test_etcd_grows_from_one_member_and_loses_that(cluster_factory):
     system = require(Etcd(nodes=1))
     cluster = cluster_factory(program=system, speed=2)
