@@ -20,6 +20,7 @@ from cutheal.harness.checkers.formatting import (
     format_values,
     one_line_summary,
 )
+from cutheal.harness.checkers.grouping import successful
 from cutheal.harness.checkers.linearization_search import LinearizationSearch, OrderStep
 from cutheal.harness.checkers.models import (
     MODELS,
@@ -40,6 +41,9 @@ STATES_MAX = 1_000_000
 FIRST_PASS_STATES = 20_000
 """The limit for the first pass over all keys. One bad key decides the whole history, while a hard key could
 use up all the time. Undecided keys get the full limit only if the first pass found no counterexample."""
+
+EXPLANATION_STATES = 2_000
+"""The limit for a search that only adds the context to a known verdict."""
 
 MAX_STEPS_SHOWN = 12
 
@@ -159,11 +163,13 @@ def check_linearizable(
             conflict = contradiction(subhistory, model.begin) if type(model) in _REGISTER_MODELS else None
             if conflict == ():
                 continue
-            # If the verdict is already known, the search only builds the counterexample.
-            search = _search(conflict or subhistory, model)
-            key_verdict = search.run(limit, (lambda: False) if conflict else is_out_of_time)
+            if conflict:
+                search, key_verdict = _explaining_search(conflict, subhistory, model, limit), Verdict.NO
+            else:
+                search = _search(subhistory, model)
+                key_verdict = search.run(limit, is_out_of_time)
             states += search.states
-            if conflict or key_verdict is Verdict.NO:
+            if key_verdict is Verdict.NO:
                 counterexamples.append(_counterexample(key, model, search))
             elif key_verdict is Verdict.UNKNOWN:
                 undecided.append(key)
@@ -208,6 +214,24 @@ def explain_counterexample(counterexample: Counterexample) -> str:
             f"    {format_operation(operation)}" for operation in counterexample.tried[:MAX_STEPS_SHOWN]
         ]
     return "\n".join(lines)
+
+
+def _explaining_search(
+    conflict: Sequence[Operation], subhistory: Sequence[Operation], model: Model, limit: int
+) -> LinearizationSearch:
+    """Return a finished search whose counterexample explains why a key is not linearizable.
+
+    A read of null does not show which delete it has seen. So if the search of the whole key is short, its
+    order of all operations up to the first anomaly is easier to follow than the conflict alone.
+    """
+    null_reads = (read for read in successful(subhistory, "read") if read.result is None)
+    if any(null_reads) and any(call.f != "read" and value_written(call) is None for call in subhistory):
+        search = _search(subhistory, model)
+        if search.run(min(limit, EXPLANATION_STATES), lambda: False) is Verdict.NO:
+            return search
+    search = _search(conflict, model)
+    search.run(limit, lambda: False)
+    return search
 
 
 def _search(operations: Sequence[Operation], model: Model) -> LinearizationSearch:

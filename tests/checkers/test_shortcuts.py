@@ -135,6 +135,13 @@ def test_each_indeterminate_delete_explains_one_lost_value(
     assert [evidence.stuck.invoked for evidence in result.counterexamples] == [494] * (verdict is Verdict.NO)
 
 
+def test_a_violation_at_the_end_of_a_long_history_is_shown_with_only_its_causes() -> None:
+    operations = list(generate_history(Random(5), 5_000, keys=1, clients=8, model="map"))
+    lie = "A write -1 20000-20001; A delete 20002-20003; A read -> -1 20004-20005"
+    result = check_linearizable([*operations, *parse_history(lie, key="k0")], MapModel())
+    assert [(evidence.total, evidence.stuck.invoked) for evidence in result.counterexamples] == [(3, 20004)]
+
+
 class LastWriter(RegisterModel):
     """A user's model, in which equal writes of two processes have different effects."""
 
