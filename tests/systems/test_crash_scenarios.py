@@ -62,3 +62,14 @@ def test_etcd_without_the_fix_does_not_start_after_a_crash_in_a_snapshot(cluster
 def test_etcd_with_the_fix_passes(cluster_factory):
     system = Etcd(version=ETCD_WITH_SNAPSHOT_FIX, settings=FREQUENT_SNAPSHOTS)
     assert check(cluster_factory, system, "crash_points").verdict == "passed"
+
+
+def test_etcd_does_not_start_after_a_torn_first_write_of_its_database(cluster_factory):
+    cluster = cluster_factory(program=require(Etcd(nodes=1)), disk=True)
+    with cluster.crash_points(power_loss=True) as points:
+        cluster["etcd1"].restart(wipe=True)
+    torn = (point for point in points if point.state == "torn" and "snap/db" in str(point.losses))
+    with pytest.raises(NodeDied):  # noqa: PT012
+        for _ in torn:
+            cluster.wait_ready(within_s=30)
+    assert any("SIGBUS" in line for line in cluster["etcd1"].log.lines())
