@@ -80,10 +80,13 @@ class DiskFault(ActiveFault):
         assert fault.calls > 0
     """
 
-    def __init__(self, control: CommandClient, node: str, kind: DiskFaultKind, ms: float = 0.0) -> None:
+    def __init__(
+        self, control: CommandClient, node: str, kind: DiskFaultKind, ms: float = 0.0, *, once: bool = False
+    ) -> None:
         self.node = node
         self.kind = kind
         self.ms = ms
+        self._once = once
         self._control = control
         self._id: int | None = self._inject()
         """The number by which the disk's process knows the fault, or None while it is suspended."""
@@ -111,7 +114,9 @@ class DiskFault(ActiveFault):
             self._id = self._inject()
 
     def _inject(self) -> int:
-        return int(self._control.request(do="inject", kind=self.kind, slow_ms=self.ms)["number"])
+        return int(
+            self._control.request(do="inject", kind=self.kind, slow_ms=self.ms, once=self._once)["number"]
+        )
 
     def _end(self, _: ActiveFault) -> None:
         if self.ended is None:
@@ -155,11 +160,13 @@ class DiskControl:
     def full(self) -> DiskFault:
         """Make the disk full. Calls that need a new block fail with ENOSPC, and overwrites still succeed.
 
+        As on ext4, a write that begins inside a file's last block fills that, and returns a short count.
+
         Example:
             with node.disk.full():
                 ...
         """
-        return self._inject("full")
+        return self.inject("full")
 
     def slow(self, ms: float) -> DiskFault:
         """Delay each sync, and any I/O that bypasses the page cache, by `ms` wall-clock milliseconds.
@@ -171,7 +178,7 @@ class DiskControl:
         ms = float(ms)
         if not 0 < ms <= SLOW_MAX_MS:
             raise ValueError(f"ms: expected more than 0 and up to {SLOW_MAX_MS}, got {ms:g}")
-        slow_fault = self._inject("slow", ms)
+        slow_fault = self.inject("slow", ms)
         self._slow_faults.append(slow_fault)
         return slow_fault
 
@@ -187,7 +194,7 @@ class DiskControl:
         """
         if call != "fsync":
             raise ValueError(f"call: expected 'fsync', got {call!r}")
-        return self._inject("fsync")
+        return self.inject("fsync")
 
     def flip_bits(self, pattern: str, count: int = 1, seed: int = 0) -> list[FilePosition]:
         """Flip `count` random bits in the files that match a glob pattern. Return each file and offset.
@@ -315,8 +322,9 @@ class DiskControl:
                 for slow_fault in () if self._suspensions else self._slow_faults:
                     slow_fault.resume()
 
-    def _inject(self, kind: DiskFaultKind, ms: float = 0.0) -> DiskFault:
-        disk_fault = DiskFault(self._control, self._node, kind, ms)
+    def inject(self, kind: DiskFaultKind, ms: float = 0.0, *, once: bool = False) -> DiskFault:
+        """Inject a fault for cutheal itself. With `once`, it affects only one call."""
+        disk_fault = DiskFault(self._control, self._node, kind, ms, once=once)
         self._note(disk_fault)
         return disk_fault
 

@@ -117,7 +117,11 @@ class DiskServer:
             case "recording":
                 response = self._use_recording(command)
             case "inject":
-                response = {"number": self._inject(command["kind"], command["slow_ms"])}
+                response = {
+                    "number": self._inject(
+                        command["kind"], command["slow_ms"], is_once=command.get("once", False)
+                    )
+                }
             case "met":
                 response = {"calls": self._faults[command["number"]].affected_calls}
             case "heal":
@@ -186,10 +190,10 @@ class DiskServer:
             self._invalidate([ROOT], [DirectoryEntry(ROOT, name) for name in names])
         return response
 
-    def _inject(self, kind: str, delay_ms: float) -> int:
+    def _inject(self, kind: str, delay_ms: float, *, is_once: bool) -> int:
         """Activate a fault, and return its ID."""
         fault_id = len(self._faults)
-        fault = self._faults[fault_id] = IoFault(delay_ms)
+        fault = self._faults[fault_id] = IoFault(delay_ms, is_once)
         with self._disk.lock:
             self._disk.catch_up()
             if kind == BLOCK_SYNCS:

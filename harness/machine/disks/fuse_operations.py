@@ -10,6 +10,8 @@ import time
 from collections import Counter
 from collections.abc import Callable
 
+from msgspec import structs
+
 from cutheal.harness.machine.disks import fuse_protocol as fuse
 from cutheal.harness.machine.disks.directory_listings import DirectoryListings
 from cutheal.harness.machine.disks.file_content import FALLOC_FL_PUNCH_HOLE
@@ -62,6 +64,8 @@ class FuseOperations:
             self._disk.catch_up()
             for node_id in request.modified_ids():
                 self._disk.attributes.save_times(node_id)
+            if request.opcode == Opcode.WRITE and self._disk.full_faults:
+                request = self._shortened(request)  # A recording has to get only what is written.
             if self._disk.recorder is not None:
                 return self._disk.recorder.execute(handler, request, self._mount_owner)
             return handler(request) or b""
@@ -81,6 +85,12 @@ class FuseOperations:
         """Drop all references of a mount that has ended."""
         for node_id, count in list(self._lookup_counts.items()):
             self.forget(node_id, count)
+
+    def _shortened(self, write: Request) -> Request:
+        offset, size, open_flags = fuse.WRITE_IN.unpack_from(write.body)
+        size = self._disk.fitting_bytes(write.node_id, offset, size, open_flags)
+        data = write.body[fuse.WRITE_IN.size : fuse.WRITE_IN.size + size]
+        return structs.replace(write, body=memoryview(fuse.WRITE_IN.pack(offset, size, open_flags) + data))
 
     def _init(self, request: Request) -> bytes:
         return fuse.init_reply(request.body)

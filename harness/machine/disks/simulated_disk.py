@@ -12,7 +12,7 @@ from msgspec import Struct, field
 
 from cutheal.harness.machine.disks import power_states
 from cutheal.harness.machine.disks.attribute_changes import AttributeChange, AttributeChanges
-from cutheal.harness.machine.disks.ext4 import Ext4File, Ext4Journal, UncommittedChange
+from cutheal.harness.machine.disks.ext4 import BLOCK, Ext4File, Ext4Journal, UncommittedChange
 from cutheal.harness.machine.disks.file_content import FileContent, FileLoss
 from cutheal.harness.machine.disks.inodes import DirectoryEntry, InodeTable
 from cutheal.harness.machine.disks.name_changes import NameChange, NameChanges
@@ -27,6 +27,8 @@ class IoFault(Struct, eq=False):
     """An active fault that delays or fails system calls."""
 
     delay_ms: float
+    is_once: bool = False
+    """Whether it ends with the first call that it affects."""
     affected_calls: int = 0
     healed: Event = field(default_factory=Event)
 
@@ -96,6 +98,20 @@ class SimulatedDisk:
         elif open_flags & os.O_DIRECT:  # type: ignore[attr-defined, unused-ignore]
             content.model.send_to_drive(offset, written)
         return written
+
+    def fitting_bytes(self, node_id: int, offset: int, size: int, open_flags: int) -> int:
+        """Return the size to which a full disk shortens a write. ext4 first fills the file's last block."""
+        rest, content = -offset % BLOCK, self.inodes.content(node_id)
+        is_direct = open_flags & os.O_DIRECT  # type: ignore[attr-defined, unused-ignore]
+        if (
+            rest
+            and not is_direct
+            and content.needs_space(offset, size)
+            and not content.needs_space(offset, 1)
+        ):
+            _count_call(self.full_faults)
+            return rest
+        return size
 
     def sync(self, node_id: int, *, only_data: bool) -> None:
         """Sync a file or directory. Raises OSError."""
@@ -230,6 +246,7 @@ def _only(kind: type[Change], changes: Iterable[UncommittedChange]) -> list[Chan
     return [change for change in changes if isinstance(change, kind)]
 
 
-def _count_call(faults: Iterable[IoFault]) -> None:
+def _count_call(faults: list[IoFault]) -> None:
     for fault in faults:
         fault.affected_calls += 1
+    faults[:] = [fault for fault in faults if not fault.is_once]

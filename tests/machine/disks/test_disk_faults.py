@@ -32,6 +32,26 @@ def test_a_full_disk_rejects_writes_that_need_space_until_it_is_healed(machine: 
     assert machine.run(INSERT_ROW) == "2"
 
 
+APPEND_TWICE = """
+import os
+file = os.open("wal", os.O_WRONLY | os.O_APPEND)
+for _ in range(2):
+    try:
+        print(os.write(file, b"y" * 20_000))
+    except OSError as error:
+        print(error.errno)
+"""
+
+
+@pytest.mark.parametrize(("once", "second"), [(False, ENOSPC), (True, 20_000)])
+def test_an_append_to_a_full_disk_is_short_as_on_ext4(machine: Machine, once: bool, second: int) -> None:
+    machine.run("open('wal', 'wb').write(b'x' * 100)")
+    machine.disk.sync()
+    with machine.disk.inject("full", once=once):
+        assert machine.run(APPEND_TWICE).split() == ["3996", str(second)]
+    assert (machine.backing / "wal").stat().st_size == 4096 + 20_000 * once
+
+
 FALLOCATE = """
 import ctypes, os
 libc = ctypes.CDLL(None, use_errno=True)
