@@ -5,6 +5,7 @@ import pytest
 from cutheal import ExternalProgram, Wsgi, http_route
 from tests.replication.stores import (
     add_wins,
+    changing_raft_bugs,
     elections,
     last_writer_wins,
     primary,
@@ -40,6 +41,20 @@ def program(make_app, env=None, *, netns=False, **options):
 
 def program_of(design, *, netns=False):
     return program(FACTORIES[design], netns=netns, **({"leader": "/leader"} if design == "elections" else {}))
+
+
+def changing_raft(store):
+    """Return the program for a class of `changing_raft_bugs`."""
+
+    def join(node, others):
+        for other in others:
+            other.api.post("/link", json={"peer": node.name, "address": other.plan.links[node.name]})
+        others[0].api.post("/add", json={"peer": node.name})
+
+    def leave(node, others):
+        others[0].api.post("/remove", json={"peer": node.name})
+
+    return program(changing_raft_bugs.make_app, {"STORE": store}, leader="/leader", join=join, leave=leave)
 
 
 def on_store(quirk=quirks.LastWriterWins, nodes=3, **options):

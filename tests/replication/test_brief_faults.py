@@ -5,7 +5,7 @@ import pytest
 from cutheal import NodeDied, Unsupported, read_history
 from cutheal.harness.cluster.replication.rounds import brief_faults
 from tests.replication.stores import disk_errors
-from tests.replication.subjects import KEYS, on_store, program
+from tests.replication.subjects import KEYS, changing_raft, on_store, program
 from tests.replication.test_long_scenarios import findings_of
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.timeout(900)]
@@ -54,6 +54,14 @@ def test_a_failed_sync_that_a_node_ignores_is_found(cluster_of):
     with pytest.raises(AssertionError, match=r"\A.*syncs of s1"):
         cluster.check_replication("brief_faults", KEYS, within_s=6)
     assert findings_of(cluster)
+
+
+@needs_disks
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", ["ShortWriteIgnored", "FsyncRetried", "TornTailKept"])
+def test_damage_in_the_middle_of_a_log_is_found(cluster_factory, bug):
+    with pytest.raises(NodeDied, match="corrupt"):
+        cluster_factory(program=changing_raft(bug), disk=True).check_replication("brief_faults", KEYS)
 
 
 @needs_disks

@@ -4,8 +4,8 @@ The other scenarios use faults that a store notices, and judge it at once. Here 
 existing keys change, so that no failure detector, snapshot or new key sets off a repair by luck.
 """
 
-from collections.abc import Callable
 from contextlib import nullcontext
+from enum import Enum, auto
 from functools import partial
 
 from cutheal.harness.checkers.history import Kind
@@ -17,6 +17,7 @@ from cutheal.harness.cluster.replication.rules.stories import PROBE
 from cutheal.harness.cluster.replication.staging.scenario_run import UPDATE_WAIT, ScenarioRun
 from cutheal.harness.cluster.replication.staging.stage import REPLICATION_ATTEMPT, Stage
 from cutheal.harness.cluster.waiting.waits import NodeDied
+from cutheal.harness.faults.parameters import DiskFaultKind
 from cutheal.harness.machine.disks.disk_control import DiskFault
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.outcomes.verdicts import Case
@@ -32,12 +33,24 @@ LARGE_VALUE_KB = 20
 
 POWER_LOSS_SEEDS = (0, 1)
 
+_DISK_EVENTS: dict[DiskFaultKind, Event] = {"full": Event.DISK_FULL, "fsync": Event.SYNC_FAILED}
+
+
+class _Way(Enum):
+    """How an error of the disk meets a node."""
+
+    AFTER_CHANGES = auto()
+    """It hits the work that follows an acknowledgement."""
+    DURING_CHANGES = auto()
+    ONCE = auto()
+    """It hits one call of a change, so that a retry succeeds."""
+
 
 def brief_faults(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     """Hit `a` with one short fault after another, and look for the damage later.
 
-    1. Fill its disk, and let its syncs fail. It may exit or stop serving, and is then started again.
-       After a failed sync, its machine is reset.
+    1. Fill its disk, and let its syncs fail, each for a moment and for one call. It may exit or stop
+       serving, and is then started again.
     2. Cut its power in the middle of a write.
     3. Drop the replies from and to it, and refuse its connections.
     4. Delete most keys, rest for ten times `for_s`, and restart the nodes one at a time.
@@ -72,16 +85,8 @@ class _Chain:
         )
 
     def fail_disk(self) -> None:
-        """Let each error of the disk meet the work that follows an acknowledgement, and then new changes."""
-        disk = self._victim.injector.disk()
-        faults = [
-            self._fail_disk_once(inject, event, is_loaded=is_loaded)
-            for inject, event in (
-                (disk.full, Event.DISK_FULL),
-                (partial(disk.fail, "fsync"), Event.SYNC_FAILED),
-            )
-            for is_loaded in (False, True)
-        ]
+        """Let each error of the disk meet the node in each way."""
+        faults = [self._fail_disk_in(kind, way) for kind in _DISK_EVENTS for way in _Way]
         if all(fault.had_no_effect for fault in faults):
             self._stage.verdict.observe(
                 Case.IDLE_FAULT,
@@ -125,23 +130,28 @@ class _Chain:
             stage.restart(node)
             self._run.wait_agreed()
 
-    def _fail_disk_once(self, inject: Callable[[], DiskFault], event: Event, *, is_loaded: bool) -> DiskFault:
+    def _fail_disk_in(self, kind: DiskFaultKind, way: _Way) -> DiskFault:
         stage, victim = self._stage, self._victim
         stage.await_writers()
-        if not is_loaded:
+        if way is _Way.AFTER_CHANGES:
             with self._updating():
                 pass
-        stage.course.moment = event.of(victim)
-        with stage.store.parts.waits.expect_crash(victim, within_s=0, optional=True), inject() as fault:
+        stage.course.moment = _DISK_EVENTS[kind].of(victim)
+        with (
+            stage.store.parts.waits.expect_crash(victim, within_s=0, optional=True),
+            victim.injector.disk().inject(kind, once=way is _Way.ONCE) as fault,
+        ):
             fault.is_exempt = True  # The caller accounts for all of them together.
-            with self._updating() if is_loaded else nullcontext():
+            with nullcontext() if way is _Way.AFTER_CHANGES else self._updating():
                 stage.wait(BRIEF)
                 fault.heal()
             self._kill_if_out_of_service()
         if self._exits_before_agreement():
             stage.verdict.note_fact(f"{victim.name} had to be started again {stage.course.moment}")
-        if event is Event.SYNC_FAILED and not fault.had_no_effect:
-            victim.lose_power()  # Until then, Linux keeps showing the data that the disk has not stored.
+        # Damaged files must be read before a compaction replaces them. After a failed sync, that takes a
+        # reset, because Linux keeps showing the data that the disk has not stored.
+        if not fault.had_no_effect and (kind == "fsync" or way is _Way.ONCE):
+            victim.lose_power()
         if not victim.is_running:
             stage.start(victim)
             self._run.wait_agreed()
