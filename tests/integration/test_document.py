@@ -1,7 +1,7 @@
 """One test for each basic scenario of the consistency layer of Nacos 1.x, under `documented`.
 
 docs/nodecore/protocol.md states that design as the requirements R1 to R28, and docs/nodecore/suites.md maps
-each requirement to a test.
+each requirement to a test. nodecore/README.md has the exact rules.
 
 Each test runs twice: with nodecore's versioned digests, and with the checksums and pulls of Nacos.
 
