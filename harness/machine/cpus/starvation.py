@@ -2,6 +2,7 @@
 
 The stall canary cannot show that. Its thread hardly computes, so the scheduler prefers it to a node that has
 work to do. Linux counts the time that each thread has spent in a run queue, and elsewhere nothing is found.
+Nodes in containers are not measured, and nodes that only compete with each other are not reported.
 """
 
 import os

@@ -1,7 +1,12 @@
 """Learns from the kernel how the TCP connections to some ports were used during a period.
 
 sock_diag has the counters of open sockets, and reports those of each socket that it frees. So this works for
-any server, needs no privileges, and misses no short connection.
+any server, needs no privileges, and misses no short connection. Toxiproxy does not count what it discards,
+so these counters show whether a cut was idle, with either proxy backend.
+
+They cannot show that if the kernel has no sock_diag, or has dropped some of its reports. Nor can they if a
+link refuses a node that `destination_watch` does not cover, and some process on the machine was refused in a
+blocking connect(), whose port the kernel does not report.
 """
 
 import ctypes

@@ -4,6 +4,11 @@ A seccomp filter suspends each system call that names a destination, and the cal
 address has been read. The record is a file with lines such as "tcp 127.0.0.1 7000". Only the ports in a
 second file are recorded, and each destination once for each content of that file. The hooks inside Python
 nodes write the same record.
+
+The filter has side effects. It briefly delays each `connect`, `sendto`, `sendmsg` and `sendmmsg`, and a
+signal whose handler lacks SA_RESTART can interrupt the call in that moment. Without CAP_SYS_ADMIN, it also
+keeps setuid programs from gaining privileges. It is then left out if the command is setuid or has file
+capabilities, or if the command or its script names sudo, su, doas, pkexec, podman or snap.
 """
 
 import os
