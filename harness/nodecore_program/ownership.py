@@ -1,8 +1,8 @@
 """Computes which nodecore node is responsible for a service, with the Distro hashing of Nacos.
 
 This deliberately duplicates nodecore's implementation, which import-linter forbids importing here, so that
-tests can check it. The definitions are in protocol.md: Java's `String.hashCode` over UTF-16 code units,
-Nacos' `distroHash`, and a ring of addresses that is sorted as strings.
+tests can check it. The definitions are in nodecore/README.md: Java's `String.hashCode` over UTF-16 code
+units, Nacos' `distroHash`, and a ring of addresses that is sorted as strings.
 """
 
 from collections.abc import Sequence
