@@ -7,6 +7,15 @@ Access is restricted in four ways:
 3. `Host` must name this machine, which defeats DNS rebinding.
 4. A command must have `Content-Type: application/json`. A page of another site can send that only after a
    CORS preflight, which this server never allows.
+
+Details that docs/reference/control-api.md leaves out:
+
+- The body of a command can be chunked.
+- A node's name wins over a role of the same name, such as `leader`.
+- A role that no node has, `resume` of a node that is down, and a `save` while another is running get status
+  400.
+- The `fault` in the response to `fail_over` by `partition` is the number of the leader's cut.
+- The output of a program that is not UTF-8 is escaped with backslashes.
 """
 
 import secrets

@@ -1,6 +1,9 @@
 """Parses the server that `link` is given, and rewrites its URL so that it leads through the link.
 
 The input may contain a password, so no error message repeats it.
+
+A URL without a port uses its protocol's default port. In a PostgreSQL or MySQL URL, the query parameters
+`host`, `hostaddr`, `port` and `unix_socket` override the host and the port, and are rewritten too.
 """
 
 import ipaddress

@@ -1,4 +1,8 @@
-"""Translates the `volumes`, `configs` and `secrets` of a compose service."""
+"""Translates the `volumes`, `configs` and `secrets` of a compose service.
+
+A config or secret with `content` or `environment` gets its `mode` (0444 by default), `uid` and `gid`. One
+with `file` is bind-mounted as it is, as in Docker Compose, and those three keys are ignored with a note.
+"""
 
 import os
 import warnings

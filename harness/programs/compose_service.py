@@ -1,4 +1,8 @@
-"""Translates one service of a normalized compose file to a `Container` for each of its replicas."""
+"""Translates one service of a normalized compose file to a `Container` for each of its replicas.
+
+As in Docker Compose, a container is also reachable under a name such as `shop-web-1`, and a health check that
+is written as a string runs in the image's `SHELL`. So does `Container(health="pg_isready || exit 1")`.
+"""
 
 import re
 import warnings

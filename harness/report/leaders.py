@@ -2,6 +2,9 @@
 
 Only a node's statements about itself count. During a partition two nodes may both believe that they lead,
 and the report must show exactly that.
+
+A line whose subject has the name or the address of another node is not such a statement. Neither is a line
+about an ID, such as `node 2 became leader`, if several nodes log that ID.
 """
 
 import re

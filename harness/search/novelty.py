@@ -4,6 +4,13 @@ We cannot measure the code coverage of an arbitrary system, so its output serves
 if a node logs a line, or a client gets an error, that no earlier run has produced, ignoring numbers. That
 indicates a new state, such as an election, a snapshot transfer or a rejected vote. The schedules of novel
 runs form a corpus, from which further schedules are derived by mutation.
+
+If neither the test nor `--faults` names any kinds, and the program can be restarted, the schedules take
+turns: one has the default kinds, one has only partitions, and one has only `all-kill` and `kill-often`.
+
+A leader that is known from the logs or from `cp=True` is aimed at once a run has seen one, and until a fault
+times out waiting for one. With `--seed`, such a leader is not aimed at. `--faults all` includes the faults on
+the leader if the program has `leader=` or `cp=True`.
 """
 
 import re

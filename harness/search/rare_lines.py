@@ -2,6 +2,11 @@
 
 A rare line marks a rare state, such as an election or a snapshot transfer, which a timed fault hits only by
 luck. The search repeats the schedule under which it saw the line, and adds an `on-log` fault for that line.
+
+The trigger uses only the kinds of faults that the test allows. With `--faults on-log` alone, the timed faults
+are those of the test. Triggers depend on the logs of earlier runs, so `--seed N --faults on-log` does not
+always generate the same schedules. `replay` does not count a run in which the line is never logged, and
+`minimize` writes the triggers as calls of `cluster.on_log()`.
 """
 
 import math

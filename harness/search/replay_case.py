@@ -2,6 +2,16 @@
 
 The file holds everything that is needed to rerun the test from any directory: where pytest was started, its
 arguments, and the schedule of each `cluster.nemesis()` block. Only its secrets are in another file.
+
+`ReplayCase` describes the fields. In `blocks`, only the triggers that did not fire keep `optional`. An entry
+of `earlier` has `blocks`, `client_seed` and `restored`, as `EarlierRun` describes. An entry of `starts` has
+these:
+
+- `index` and `at_s`: The fault's position in its schedule, and its actual start time.
+- `leader`: The leader at that time, if known.
+- `group`: The nodes among which the leader was sought. It is omitted if those were all nodes.
+- `roles`: The nodes for each role that the fault names, as in `{"leader": ["s2"]}`.
+- `node`: For an `on-log` fault, the node that logged the line.
 """
 
 import json

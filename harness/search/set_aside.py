@@ -1,4 +1,13 @@
-"""The runs of a search that count as neither passed nor failed, grouped by cause."""
+"""The runs of a search that count as neither passed nor failed, grouped by cause.
+
+A run is set aside in these cases:
+
+- A fault could not be applied.
+- The cluster did not start, or had no free slots for another node.
+- The checker was inconclusive.
+- The test was skipped, or failed before its first fault.
+- The failure had to be reproduced, and was not.
+"""
 
 import re
 import shutil

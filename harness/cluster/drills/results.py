@@ -39,7 +39,8 @@ class DrillResult:
         assert result.errors == {} and result.downtime_real_s < 5
 
     Attributes:
-        downtime_real_s: How long the operation failed or hung, for the caller that fared worst.
+        downtime_real_s: How long the operation failed or hung, for the caller that fared worst. With `done=`,
+            it is at least the longest time in which no work was finished.
         system_downtime_real_s: From the event until the system took writes at the address that clients have.
             With `node=`, until that node was ready.
         recovery_real_s: From then until the operation succeeded steadily. This can exceed `within_real_s` if

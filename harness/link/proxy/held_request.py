@@ -1,6 +1,10 @@
 """The start of an HTTP request, kept from the server until it is known whether a rule selects the request.
 
 A server runs its handler as soon as it has the headers, and many handlers never read the body.
+
+The server therefore receives no part of a request that is lost, or that `respond()` handles. `matching=` may
+match in the body, so the link responds to `Expect: 100-continue` itself. If nothing matches, it forwards the
+request when that is complete or reaches 32 MiB, or when the fault ends.
 """
 
 import re

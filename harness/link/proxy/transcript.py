@@ -1,4 +1,8 @@
-"""A bounded record of a link's requests and replies, for the report of a failed test."""
+"""A bounded record of a link's requests and replies, for the report of a failed test.
+
+The report shows the `CONTEXT_MESSAGES` before and after each fault. It shows the start of a text message, up
+to any keyword that precedes a credential, and only the size of other messages.
+"""
 
 from collections import deque
 

@@ -8,6 +8,23 @@ is durable from then on. A new block is durable only once the transaction that m
 
 A file that replaces another one only *starts* its writeback. Its size joins the running transaction at once,
 but a commit does not wait for its data, so the file can be left with zeros.
+
+What survives a power loss in the cases that docs/reference/disk-model.md leaves out:
+
+- A change of a mode, an owner, an extended attribute or a modification time survives as a directory entry
+  does.
+- An `fsync` of an unchanged file keeps nothing more than before.
+- After a file has replaced another, a sync of only the directory leaves the zeros, until the next commit.
+- An overwrite with `O_DIRECT` is kept by any sync or commit on the disk.
+- A file that was truncated and rewritten, and is still open, is empty once anything else has been synced.
+- 5 s after a hole was punched, its whole blocks are gone. Partial blocks at the edges may keep their old
+  bytes, as on Linux 7.3.
+- If a few bytes are appended to a last block that was not full, and then another file is synced, zeros take
+  their place.
+- Writes to a shared memory mapping reach the disk on `msync`, `munmap` or `sync`, and count as written at
+  that point. On a full disk, `msync` fails, whereas ext4 would kill the program with `SIGBUS`.
+
+Otherwise, memory mappings, open deleted files, locks, links and extended attributes behave as on ext4.
 """
 
 import math

@@ -3,6 +3,12 @@
 A socket with `IP_MINTTL=255` (the TTL security mechanism of RFC 5082) discards every segment before TCP
 sees it, because packets arrive with a lower TTL. The socket then acknowledges nothing and answers no
 keepalive probe, and a listener answers no SYN. The sender's own TCP timers do the rest.
+
+The tests compare this with iptables rules on random sequences of socket calls. Two differences remain:
+
+- The packets of a client that sets its TTL to 255 are not dropped. Its data still does not reach the server.
+- If a server on another machine resets a connection during a cut, the client finds out when it next sends
+  data. A keepalive probe does not reveal the reset.
 """
 
 import fcntl

@@ -1,4 +1,12 @@
-"""Says of each write of a control whether it is checked, exempt or unchecked."""
+"""Says of each write of a control whether it is checked, exempt or unchecked.
+
+A write that is checked by the server's reply must have been accepted. An SQL write must also have changed
+rows and been committed. The name of a table and the HTTP method of a route make no difference.
+
+An unchecked write is only a fact if its loss makes the operation raise an error or respond with a 5xx status
+before any other write has taken effect. The empty steps of a cascading delete in a transaction are an
+example.
+"""
 
 import re
 from typing import NamedTuple

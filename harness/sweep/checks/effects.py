@@ -2,6 +2,19 @@
 
 An operation that reports success has the effect that it has without the fault, and one that reports failure
 has that effect or none.
+
+These cases give a suspicion instead of a finding, because the code may be right:
+
+- All writes took effect, but with other values than in the control. The values may be an intended fallback.
+- The lost write sets a key that the operation had looked up and not found. It may only fill a cache.
+- Only HTTP writes took effect, and the error handling sent a further one, which may have undone the others.
+
+So do these, for a direct call of a function that does not return an HTTP response:
+
+- A write was lost after a fault at a read, in a worker's loop, or while taking a job from Redis. The next
+  call may do the work.
+- In a partial write, all completed writes or all missing writes are outside SQL databases. No transaction can
+  cover both parts.
 """
 
 from collections import Counter

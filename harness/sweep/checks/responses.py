@@ -1,4 +1,19 @@
-"""Checks what an operation tells its caller about the failure of a server."""
+"""Checks what an operation tells its caller about the failure of a server.
+
+If a test calls a view directly, as with Django's `RequestFactory`, the status comes from the response that
+the view returns or the exception that it raises. A view fails open in two cases:
+
+- The control has a 4xx status, or redirects a `GET` without writing anything. Under the fault, the status is
+  2xx.
+- The control writes nothing, as when a form is shown again with errors. Under the fault, the view stores data
+  outside an `except` block, and gives a different response with a status below 400. If nothing is stored,
+  that is only a suspicion, because a new redirect could lead to an error page. A `GET` that only shows
+  different content is not reported.
+
+The statuses 408, 424 and 429 are not wrong, because they do not blame the request. A wrong status that a
+library's own middleware chooses is only a fact. An HTTP error with a 4xx status from a function that returns
+no response is only a suspicion, because the function may not be a view.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,10 @@
-"""Judges the harm of a partial write by what the servers hold after the operation has been made again."""
+"""Judges the harm of a partial write by what the servers hold after the operation has been made again.
+
+The combined effect of both attempts is compared with the control's. Values that differ between controls, such
+as random tokens, are ignored. The second attempt of a direct call gets fresh copies of the lists,
+dictionaries, dataclasses and Django requests that the test passed, and other objects as the first attempt
+left them.
+"""
 
 from collections import Counter
 from typing import NamedTuple

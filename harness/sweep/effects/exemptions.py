@@ -1,4 +1,9 @@
-"""The writes that may be lost, because a framework or the project says so."""
+"""The writes that may be lost, because a framework or the project says so.
+
+The known session stores and caches are those of Django, Flask-Session, Flask-Caching, django-redis, Litestar,
+starsessions and fastapi-cache. Django's `process_view` counts as middleware. When SQLAlchemy flushes objects
+that a view has changed, the writes are the view's, even in a middleware.
+"""
 
 import linecache
 import re

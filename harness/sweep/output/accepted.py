@@ -1,6 +1,9 @@
 """The file of accepted findings and gaps, which lets CI fail on new ones only.
 
 Users annotate this file, so cutheal only ever appends to it. Removing an entry is left to them.
+
+The order of entries, repeated entries, line endings and a byte order mark make no difference. An entry can
+use any of a finding's `earlier_keys`.
 """
 
 import os

@@ -1,4 +1,17 @@
-"""Rates everything that a sweep has to say besides its findings as a gap or as a fact."""
+"""Rates everything that a sweep has to say besides its findings as a gap or as a fact.
+
+A Django test is also left out, as a gap, if it makes only direct calls and passes only when its `on_commit`
+hooks do not run. A blind spot is a gap if some requests of an operation got no fault, overlapped or were not
+repeated, or if its `on_commit` hooks were left out.
+
+These are facts:
+
+- Checks that the tests' setup rules out: those of pauses if `sleep()` is mocked, and error responses under
+  HTTPS.
+- Tests that use cutheal's own fixtures, or need the fault of their `sweep_fault` mark.
+- Connections to system services such as Docker.
+- Advice, harmless partial writes, and a library's wrong status.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass

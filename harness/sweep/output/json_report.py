@@ -1,4 +1,19 @@
-"""The JSON report. docs/reference/file-formats.md describes every field."""
+"""The JSON report. docs/reference/file-formats.md lists every field, and `results` defines most of them.
+
+The report is a `SweepResult` without `passed_tests` and the `message` of excluded tests. It adds these
+fields:
+
+- `rating`: The worst of what has not been accepted: `violation` (exit code 1), `gap` (3), or `fact` (0).
+- `new_findings`: The number of findings that have not been accepted.
+- `is_new`, of a finding or a gap: Whether it is missing from the file of accepted findings.
+- `gaps`: Each `Caveat` that is a gap. Several entries can have one `key`.
+- `is_complete`: Whether nothing was left unchecked, not even as a fact or an accepted gap.
+- `stale_accepted`: The keys of accepted findings and gaps that were no longer found.
+- `unchecked_accepted`: The keys of those that this sweep could not check.
+
+The `sweep_fault` mark spells the faults `lose_request`, `lose_reply` and `half_open` as `"reset"`,
+`"lose_replies", reset=True` and `"lose_replies"`.
+"""
 
 import json
 from typing import Any

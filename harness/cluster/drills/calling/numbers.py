@@ -1,4 +1,9 @@
-"""The numbers of a drill's calls, and the forms in which `done()` may return them."""
+"""The numbers of a drill's calls, and the forms in which `done()` may return them.
+
+`done()` may return any iterable of at most `NUMBERS_MAX` items, or a `Counter`. A set cannot show a
+duplicate, so the table of drills then says "duplicates not checked". `done()` may fail while the system is
+down.
+"""
 
 import re
 import reprlib

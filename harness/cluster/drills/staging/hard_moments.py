@@ -1,4 +1,17 @@
-"""Waits for the two moments of a failover that an application would otherwise meet only by chance."""
+"""Waits for the two moments of a failover that an application would otherwise meet only by chance.
+
+In the middle of a write: a client that gets no response may wait forever, or repeat the write. For a
+"silence", and for a "kill" with `done=`, the leader applies and replicates writes without responding, and
+dies once every caller is waiting. Only `Postgres`, `Redis` and `MySQL` can do that. The timing is also left
+to chance for an operation that only reads, for PostgreSQL with `synchronous_commit` set to `off` or `local`,
+and for MySQL without its semisynchronous plugin.
+
+While the primary address still leads to the old leader: a pool may reconnect to that replica, and stay there.
+This applies to every switchover, including that of a rolling restart.
+
+With `done=` or `node=`, every event also waits until a job or a call is running. An event that misses its
+moment is staged once more, and the counts of calls then cover both events.
+"""
 
 from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.drills.application import SAMPLE_CALLS, Application

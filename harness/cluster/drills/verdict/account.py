@@ -1,4 +1,9 @@
-"""The account of work: compares the calls that were accepted with the numbers that `done()` shows."""
+"""The account of work: compares the calls that were accepted with the numbers that `done()` shows.
+
+With their defaults, `Postgres`, `Redis` and `MySQL` lose no write themselves, because their replicas catch up
+before the leader dies. A loss through a setting such as `synchronous_commit=off` or `save ""` is attributed
+to the server.
+"""
 
 from collections import Counter
 from collections.abc import Sequence

@@ -1,4 +1,9 @@
-"""Decides whether the operation has recovered, and how long it was down."""
+"""Decides whether the operation has recovered, and how long it was down.
+
+With `done=`, a success counts only when its work is done. The time limit can start later than the system's
+return if the application talks to several servers, or runs in a network namespace. If the machine stalls, the
+limit is extended by the length of the stalls, up to 30 s.
+"""
 
 from collections.abc import Sequence
 from itertools import groupby, pairwise, takewhile
