@@ -3,6 +3,15 @@
 No server is pointed at that file. Each node gets a copy that has the included files in their places, and
 lacks the entries that tie a server to its machine. So a node reads exactly what cutheal has seen, even as a
 user who could not open the original.
+
+These entries are replaced or left out:
+
+- Addresses, and a server's identity and role, such as `bind`, `server_id`, `read_only` and Patroni's `tags`.
+- Any value with an absolute path, a `..` or a URL, except for Redis's `loadmodule`.
+- What makes a daemon, such as `daemonize`, `user` in my.cnf, and where the log goes.
+- Accounts and TLS, such as `requirepass`, `hba_file`, `ssl` and MongoDB's `security`.
+- What reaches other machines, such as `archive_command`, etcd's `discovery` and Patroni's `callbacks`.
+- All of Patroni's `bootstrap` but `dcs`.
 """
 
 import re

@@ -96,6 +96,13 @@ class Etcd(WithConfigFile):
 
     `settings` are its flags, and `config_file` is its YAML file. See `ReadyMade` for the other arguments.
 
+    A switchover is a transfer of leadership. A node joins as a learner, which is then promoted, and leaves by
+    `member remove`. Before 3.5.30, and in 3.6 before 3.6.11, no node can join while a member is down.
+
+    A replication check reads serializably. It rules out the scenarios that restart an empty node without a
+    quorum. If a test enables authentication, waits and failovers keep working, but wipes, changes of
+    membership and the default workloads are refused.
+
     Example:
         @pytest.mark.cluster(program=Etcd(settings={"election-timeout": 2000}))
         def test_etcdctl(cluster):

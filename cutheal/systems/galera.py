@@ -80,6 +80,14 @@ class Galera(MySqlServer):
     `settings` are those of my.cnf, `config_file` is such a file, and `version` is that of MariaDB. See
     `ReadyMade` for the other arguments.
 
+    cutheal sets `binlog_format=ROW` and `innodb_autoinc_lock_mode=2`, and creates the user `root@'%'`. With
+    `pc.wait_prim_timeout=P1D`, a node waits for its majority instead of exiting. `gcache.size=16M` keeps the
+    files small. The character set, time zones, name resolution and InnoDB's sizes are as in `MySQL`.
+
+    A node joins by a state transfer, and leaves by a clean stop. If one of two nodes has crashed, its removal
+    sets `pc.bootstrap` on the other. In a replication check, a change waits for earlier ones, and a read does
+    not.
+
     Example:
         @pytest.mark.cluster(program=Galera(), speed=5)
         def test_failover(cluster):

@@ -88,6 +88,10 @@ class Kafka(ReadyMade):
     `settings` are those of server.properties. `bin_dir` is the `bin` directory of a release, or a directory
     with its jars. The default is KAFKA_HOME, or else /opt/kafka. See `ReadyMade` for the arguments.
 
+    cutheal sets the default replication factor and those of the internal topics to 3, or to `nodes` if that
+    is less. `initial.broker.registration.timeout.ms` is an hour, so that a slow start ends no broker. Java
+    gets the options that `ZooKeeper` has. `speed=` may be up to 2, because Kafka elects no leader at 5.
+
     Example:
         @pytest.mark.cluster(program=Kafka())
         def test_failover(cluster):

@@ -78,6 +78,13 @@ class MongoReplicaSet(WithConfigFile):
     `settings` are those of mongod.conf, nested or with dotted names, and those of the replica set, such as
     `electionTimeoutMillis`. `config_file` is a mongod.conf. See `ReadyMade` for the other arguments.
 
+    cutheal sets `replication.oplogSizeMB: 990`, because the default depends on your disk. A switchover is a
+    `replSetStepDown`. Nodes join and leave by `replSetReconfig`, and a new member gets no vote if seven
+    others have one.
+
+    `cluster.check` reads linearizably, and a replication check reads each node's own copy. In
+    `node.api.command`, an ObjectId is `{"$oid": HEX}`.
+
     Example:
         @pytest.mark.cluster(program=MongoReplicaSet(), speed=5)
         def test_failover(cluster):

@@ -100,6 +100,20 @@ class MySQL(MySqlServer, Operated):
     `settings` are those of my.cnf. Only a failover or a drill promotes a replica. It takes the arguments
     of `ReadyMade`, and `config_file`, `user`, `password` and `database`.
 
+    cutheal changes these defaults:
+
+    - A binary log with GTIDs, and replicas that retry every second, so that any server can follow any other.
+    - `character_set_server=utf8mb4`, `log_bin_trust_function_creators`, `skip-name-resolve`, and a redo log
+      of 8 MB. Time zones come from /usr/share/zoneinfo, without `posix/` and `right/`.
+    - With a semisynchronous timeout above 10 s, the source side is on only at the primary.
+    - For MySQL: `relay_log_recovery`, and no X protocol.
+    - For MariaDB: `innodb_buffer_pool_size_max` is the size of the pool, because the default reserves 8 TB.
+    - In proxy mode: a Unix socket, and for MySQL `sha256_password`, because `caching_sha2_password` on such a
+      socket does not work with clients that use TCP.
+
+    A switchover sets `read_only`, and promotes the replica when that has caught up. A node joins as an empty
+    replica, which needs all of the primary's binary logs, and leaves by stopping.
+
     Example:
         @pytest.mark.cluster(program=MySQL())
         def test_orders_recover(cluster):

@@ -50,6 +50,10 @@ class Nats(ReadyMade):
 
     `settings` are those of the configuration file, nested or with dotted names. See `ReadyMade` for the rest.
 
+    A duration such as "2m" needs no inner quotes. cutheal enables JetStream and the monitoring port. A
+    switchover makes the stream's leader step down. A server of NATS 2.10 can lose a race at its start, and
+    then never sends a Raft message. cutheal restarts such a server, and says so.
+
     Example:
         @pytest.mark.cluster(program=Nats(settings={"jetstream.sync_interval": "always"}), speed=5)
         async def test_failover(cluster):

@@ -44,6 +44,8 @@ class Nodecore(ReadyMade):
     `bin_dir` is that of a Python environment with another release of cutheal, which `version` checks. A
     cluster that names no program runs the same nodes behind proxies.
 
+    Raft syncs its log only with `disk=True`. Nodes join and leave through their lines in the members files.
+
     Example:
         @pytest.mark.cluster(program=Nodecore(), speed=5)
         def test_the_registry_keeps_its_services(cluster):

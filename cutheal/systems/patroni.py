@@ -159,6 +159,15 @@ class Patroni(PostgresServer):
     "postgresql 16", that of PostgreSQL. `config_file` is a patroni.yml, or the output of `patronictl
     show-config`. See `Postgres` and `ReadyMade` for the other arguments.
 
+    cutheal sets `ttl: 20`, `loop_wait: 2` and `retry_timeout: 9`, and turns the watchdog off, which could
+    reboot your machine. So that an old primary can join again, it enables `use_pg_rewind`, data checksums and
+    both `remove_data_directory_on_*`. Authentication and locale are those of `Postgres`. `speed=` is refused,
+    because Patroni compares PostgreSQL's start time with the real one.
+
+    A switchover is a `POST /switchover`. Patroni restarts an isolated primary as a standby, which ends its
+    connections. A node joins by starting. It leaves by stopping, after which its key takes up to `ttl` to
+    expire, and its slot is dropped. The etcd members are fixed.
+
     Example:
         @pytest.mark.cluster(program=Patroni(settings={"synchronous_mode": True}))
         def test_failover(cluster):

@@ -127,6 +127,23 @@ class Postgres(PostgresServer, EitherMode):
     that CREATE EXTENSION has to find, such as "vector". `config_file` is a postgresql.conf. See `ReadyMade`
     for the other arguments.
 
+    cutheal uses `trust` authentication unless you pass `password`. It sets `wal_keep_size=256MB`, so that a
+    standby can catch up, and raises `max_wal_senders` for over ten nodes. In proxy mode, the servers listen
+    on a Unix socket, and use `dynamic_shared_memory_type=mmap`.
+
+    The default locale is `lc_collate=C` with `lc_ctype=C.UTF-8`. On a machine without the latter, only ASCII
+    letters have a case. `locale`, `lc_collate`, `lc_ctype`, `locale_provider`, `icu_locale` and
+    `builtin_locale` go to initdb, so an upgrade cannot change them.
+
+    A switchover is a fast shutdown by SIGINT, a promotion, and a start as a standby with the same data. With
+    `fail_over(by="partition")`, the old primary gets `default_transaction_read_only = on`, and all of its
+    client connections are ended. It does not become a standby before the heal, so
+    `target_session_attrs=primary` still selects it, and a `READ WRITE` transaction commits there and is lost.
+
+    A node joins through `pg_basebackup`, from version 13 on. Once it is the primary, a standby that needs log
+    from before that backup gets a new copy. A node leaves by a fast shutdown, and a physical slot with its
+    name is dropped. A list of names in `synchronous_standby_names` follows both changes.
+
     Example:
         @pytest.mark.cluster(program=Postgres())
         def test_failover(cluster):

@@ -172,6 +172,15 @@ class RabbitMQ(WithAccount):
 
     `settings` are those of rabbitmq.conf. See `ReadyMade` for the arguments.
 
+    cutheal enables the management plugin, and sets `loopback_users = none` and
+    `cluster_formation.discovery_retry_limit = 1`. It sets `cluster_partition_handling = autoheal`, because a
+    partition could otherwise last until a restart. Two workarounds for crashes cannot be changed: before
+    3.11, the management plugin's feature flags stay disabled, and before 3.12, `linger` is 0 between peers.
+
+    A queue elects a new leader within seconds of a partition, but the management API waits until the nodes
+    give up on their peer. So `fail_over(by="partition")` takes over a minute, and the heal about as long. Use
+    `speed=5`.
+
     Example:
         @pytest.mark.cluster(program=RabbitMQ())
         def test_failover(cluster):

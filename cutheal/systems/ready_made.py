@@ -65,6 +65,25 @@ class Service(ExternalProgram):
 class ReadyMade(DistributedSystem):
     """The base class of the ready-made systems.
 
+    In `settings`, True and False become the server's own words. None is a name without a value for MySQL,
+    Galera, Kafka and ZooKeeper, and YAML's null for MongoDB and for Patroni's switches and slots. For a
+    setting that has the value "none", such as `log_statement`, it is that value. `settings` do not reach
+    options outside the server's configuration, such as Java's heap.
+
+    A `config_file`, for the systems that take one, is UTF-8 of up to 1 MiB, and has no placeholders. It is
+    read for each cluster and upgrade, but not for a plain restart. A relative path starts in pytest's working
+    directory, and a relative include in the directory of its file. cutheal's own defaults apply where the
+    file sets nothing. A name in `settings` replaces all of the file's entries of that name, except that
+    `client-output-buffer-limit` and `plugin_load_add` add to them.
+
+    Of your environment, the servers get only `PATH`, `LD_LIBRARY_PATH` and `JAVA_HOME`, and what a shim of
+    asdf, mise, pyenv or jenv needs. The default clients of `cluster.check` ignore it too, except that libpq
+    applies `PGTZ`, `PGDATESTYLE` and `PGGEQO`.
+
+    The writes that show that a system is formed lock none of your tables. They leave no data behind, except
+    in a stream, queue or topic named "cutheal". If a cluster has only ready-made systems, a nemesis also
+    kills and pauses nodes by default.
+
     Example:
         Etcd(nodes=5, settings={"election-timeout": 2000}, bin_dir="/opt/etcd-3.5")
         Postgres(version="16")

@@ -56,6 +56,10 @@ class RedisCluster(RedisServer):
     `settings` are those of redis.conf, and `config_file` is such a file. Each key has its own leader. See
     `ReadyMade` for the other arguments.
 
+    It has the defaults of `Redis`. A switchover is a `CLUSTER FAILOVER`. A wiped primary stays down until its
+    replica has taken over, or has found that it cannot. A replication check aims its faults at the primary
+    and a replica of one shard.
+
     Example:
         @pytest.mark.cluster(program=RedisCluster(), speed=10)
         def test_failover(cluster):

@@ -49,6 +49,15 @@ class Redis(RedisServer, Operated):
     `settings` are those of redis.conf. Only a failover or a drill promotes a replica. It takes the
     arguments of `ReadyMade`, and `config_file`, `user`, `password` and `database`.
 
+    cutheal sets `protected-mode no`, because clients connect from other hosts, and `repl-diskless-sync-delay
+    0`. In proxy mode, the servers listen on a Unix socket. An `include` in `settings` is followed, unless its
+    path is relative or has a placeholder.
+
+    A switchover is a `FAILOVER`. A node joins by starting as a replica, and leaves by stopping.
+
+    A replication check sends no `WAIT`. Without `appendonly`, the store is not durable, so the restart at the
+    end of the check spares the primary.
+
     Example:
         @pytest.mark.cluster(program=Redis())
         def test_the_counter_recovers(cluster):

@@ -69,6 +69,10 @@ class RedisSentinel(RedisServer):
     `parallel-syncs` and `quorum`. `config_file` is the servers' redis.conf. `cluster.addresses` are the
     sentinels. See `ReadyMade` for the other arguments.
 
+    Besides the defaults of `Redis`, cutheal sets `down-after-milliseconds 5000`, `failover-timeout 10000` and
+    `quorum 2`. A split vote would otherwise delay a failover by six minutes. A switchover is a `SENTINEL
+    FAILOVER`, while `CLIENT PAUSE` holds writes back.
+
     Example:
         @pytest.mark.cluster(program=RedisSentinel())
         def test_failover(cluster):

@@ -47,6 +47,11 @@ RESPONSE_WITHIN_REAL_S = 2
 class ZooKeeper(ReadyMade):
     """A ZooKeeper ensemble of three servers. `settings` are those of zoo.cfg. See `ReadyMade` for the rest.
 
+    cutheal sets `tickTime=2000`, `initLimit=10` and `syncLimit=5` as ZooKeeper's manual does,
+    `maxClientCnxns=0` and `admin.enableServer=false`, and allows all four-letter commands. Java gets a heap
+    of 512 MB, the serial collector, and no optimizing compiler. In `cluster.check`, a write precedes each
+    read.
+
     Example:
         @pytest.mark.cluster(program=ZooKeeper())
         def test_failover(cluster):

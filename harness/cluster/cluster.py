@@ -559,6 +559,9 @@ class Cluster(NodecoreClusterMembers):
         If a node does not respond, or responds with an error, the wait continues. A call that is still
         blocked a few seconds after the deadline is interrupted, and fails the wait.
 
+        Like every wait, it polls at least every 100 ms. At a timeout, the nodes that cutheal has forked write
+        their stack traces to their logs.
+
         Example:
             cluster.wait_until(lambda: s3.api.get("/messages"), ["hello"], within_s=60)
 
@@ -610,7 +613,15 @@ class Cluster(NodecoreClusterMembers):
         """Wait until the running nodes are ready, see each other, have nothing to send, and have equal data.
 
         With `cp=True`, that includes all data that Raft replicates. If a fault keeps Raft from replicating,
-        as in a minority, the wait leaves that data out, and the summary of the run says so.
+        as in a minority, the wait leaves that data out. In a test's last wait, that is a gap.
+
+        The wait trusts what the nodes report, so right after a cut it can succeed before they notice the cut.
+        If no two nodes share a program, it compares all whose programs have the same `name`, `data` and
+        `digest`. For nodecore, it ignores changes that are queued for a node that is down or paused.
+
+        At every depth, sets and dictionaries may be in any order, but lists and an `OrderedDict` may not. A
+        list equals a tuple, NaN equals NaN, and cycles are equal if they have the same shape. `1`, `1.0` and
+        `True` differ. Other objects are compared by `__eq__`, or by their text if they have none.
 
         Example:
             assert cluster.wait_converged(within_s=60) == cluster.nodes
@@ -618,7 +629,7 @@ class Cluster(NodecoreClusterMembers):
         Args:
             within_s: The deadline, in scaled seconds.
             nodes: The nodes that must agree, whatever their programs. By default, each node is compared with
-                those that have the same program, and the summary of the run names a node that has no peer.
+                those that have the same program. It is a gap if no wait of the test compares two nodes.
 
         Returns:
             The nodes that were compared. Paused and dead nodes are left out.
@@ -657,6 +668,8 @@ class Cluster(NodecoreClusterMembers):
         within_s: float,
     ) -> None:
         """Wait until each node considers exactly the expected nodes healthy, including itself.
+
+        Only nodes that run the same program are compared.
 
         Example:
             with cluster.isolate(s3):
@@ -726,6 +739,9 @@ class Cluster(NodecoreClusterMembers):
 
     def check_alive(self) -> None:
         """Raise `NodeDied` if a node has exited unexpectedly. Each exit is reported only once.
+
+        A crash within milliseconds of the test's last request can go unnoticed. Send one more if that
+        matters.
 
         Example:
             for key in keys:
@@ -937,6 +953,14 @@ class Cluster(NodecoreClusterMembers):
 
         The nodes then have to keep agreeing, take further writes, survive a restart, and take writes again.
         This call is experimental.
+
+        Without `replicas`, the store consists of the nodes that take writes, all nodes with the same program,
+        and your other nodes that have `data=` or `digest=`. If the only node that takes writes has a program
+        to itself, all your other servers count as its replicas. Without `leader=`, the leader is read from
+        the first and last 4 MiB of each log's new lines.
+
+        A subclass of a system may have its own store for "eventual", which the check then uses. The
+        subclass's `connect` applies to that store, and to the test's functions.
 
         Example:
             cluster.check_replication("partition", http_route("/keys/{key}"), conflicts="latest")

@@ -74,6 +74,12 @@ class Wsgi(_PythonCode):
 
     All nodes run in pytest's working directory, so keep their files in `node.data_dir`.
 
+    cutheal's probes have a thread of their own, so faults work while all 8 are blocked.
+
+    A node is usually a fork, as is that of a `Function`. It gets a new interpreter if its environment changes
+    `PYTHON*`, `LANG`, `LC_*`, `LD_*`, `DYLD_*`, `MALLOC_*` or `OPENSSL_*`. The directories in `PYTHONPATH`
+    then come before pytest's `sys.path`.
+
     Example:
         def make_app(node):
             def app(environ, start_response):
@@ -93,7 +99,6 @@ class Wsgi(_PythonCode):
 
     Raises:
         ProgramError: Another process would not be able to import the factory.
-
     """
 
     factory: Callable[[NodePlan], Any] | str
@@ -162,6 +167,18 @@ class Function(_PythonCode):
 class Command:
     """Runs each node as an executable. The node includes every process that the executable starts.
 
+    cutheal adds `PYTHONUNBUFFERED=1` unless `env` sets it, and `HOME`, `USER` and `LOGNAME` with `user`. With
+    `speed=`, it sets `LSAN_OPTIONS`, because LeakSanitizer cannot run under the tracer. On macOS, it sets
+    `CUTHEAL_ROOT_PID`, by which it recognizes a node's daemons.
+
+    A command that starts Python 3.8 or newer directly, or through the first line of a script, loads hooks
+    that watch its files, connections and threads. They come as a `sitecustomize` module, which restores the
+    environment and `sys.path` before your code runs. They are not loaded with `-E`, `-I` or `-S`, with `user`
+    under root, or in a new interpreter that the node starts. A node reports up to 32 failed tasks. On uvloop,
+    an idle node can report a task whose error it has handled late.
+
+    `cluster.host(name).run()` does not change to `user`. A `private_tmp` is not on the simulated disk.
+
     Example:
         REDIS = ExternalProgram(Command(["redis-server", "--port", "{port}"], env={"TZ": "UTC"}))
 
@@ -206,7 +223,6 @@ class Command:
 
     Raises:
         ProgramError: A placeholder is unknown, or the command is empty or a single string.
-
     """
 
     argv: Sequence[str]

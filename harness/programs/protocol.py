@@ -276,7 +276,17 @@ class Program(Protocol):
         def five_nodes_of(program: Program) -> dict[str, Any]:
             return {"program": program, "nodes": 5}
 
-    The reference lists further attributes that a program may have, such as `netns`.
+    A program may also have these attributes:
+
+    - `default_time_scale = 1.0`: durations in its tests are wall-clock seconds.
+    - `netns = True`: its nodes run in namespace mode.
+    - `follows_time_scale = True`: its nodes multiply their own timers by the plan's `time_scale`.
+    - `logs_timestamps = True`: each log line begins with `monotonic=` and the CLOCK_MONOTONIC time in
+      seconds. Reports read the rest as logfmt.
+    - `uses_only_links = True`: its nodes never bypass their links, so cutheal does not watch where they
+      connect.
+    - `resets_quickly = True`: a search resets the cluster between runs, instead of keeping its data.
+    - `metrics(node)`: returns text that a failure's bundle stores for the node.
     """
 
     @property
