@@ -10,6 +10,7 @@ from textwrap import dedent
 
 import pytest
 
+from tests.manual_tables import Table, tables
 from tests.pages import DOCS, PAGES, ROOT, examples, page, prose
 
 CODE_BLOCK = re.compile(
@@ -82,6 +83,13 @@ def test_every_page_is_listed_in_the_index_and_in_the_navigation() -> None:
     navigation = (ROOT / "mkdocs.yml").read_text()
     assert [name for name in MANUAL if f" {name}\n" not in navigation] == []
     assert [name for name in MANUAL if f"]({name})" not in page("index.md")] == ["index.md"]
+
+
+@pytest.mark.parametrize("table", tables(), ids=lambda table: f"{table.page}: {table.header[0]}")
+def test_each_generated_table_is_that_of_the_code(table: Table) -> None:
+    """`python -m tests.manual_tables` writes them again."""
+    text = page(f"reference/{table.page}")
+    assert text == table.written_into(text)
 
 
 def test_the_reference_lists_every_command() -> None:

@@ -28,7 +28,7 @@ afterward:
 A short round, as in `rounds/failover.py`, is played once, ends its own faults inside `stage.short_round`, and
 is checked at once. `ClientThreads` and `in_lockstep` give it concurrent clients.
 
-Finally, add it to the reference and to `fault_kinds.py`, and run `tests/replication/test_transcripts.py`,
-which says how to record the scenario's transcript. The other tests run every scenario in `SCENARIOS` on
-correct stores.
+Finally, add it to `fault_kinds.py`, and update the manual with `python -m tests.manual_tables`. Run
+`tests/replication/test_transcripts.py`, which says how to record the scenario's transcript. The other tests
+run every scenario in `SCENARIOS` on correct stores.
 """

@@ -2,6 +2,9 @@
 
 `b` and `c` are two other nodes. A scenario ends without any fault, and the check then waits for agreement.
 Those that consist of short rounds have modules of their own.
+
+The manual's table has two sentences of each scenario's docstring: the first, and the one that begins with
+"This finds". It takes them from the module in `rounds` with the scenario's name, or from its first round.
 """
 
 from collections.abc import Callable
@@ -22,7 +25,7 @@ from cutheal.harness.cluster.replication.rounds import (
     membership,
 )
 from cutheal.harness.cluster.replication.rounds.brief_faults import brief_faults
-from cutheal.harness.cluster.replication.rounds.crash_points import crash_points
+from cutheal.harness.cluster.replication.rounds.crash_points import crash_points, power_loss
 from cutheal.harness.cluster.replication.rounds.own_scenario import OwnScenario, run_function
 from cutheal.harness.cluster.replication.rounds.size_limits import size_limits
 from cutheal.harness.cluster.replication.rounds.unusual_data import UNUSUAL_STORIES, unusual_data
@@ -75,22 +78,22 @@ def _play_both_ways(
 
 
 def _no_fault(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """Only play the stories. This finds two nodes that resolve a conflict differently."""
+    """Play the stories without a fault. This finds two nodes that resolve a conflict differently."""
     _play_both_ways(stage, nullcontext, Event.RAN.of(), a, b)
 
 
 def _node_down(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Kill `a`, and start it later. This finds a tombstone that expires before `a` has seen it."""
+    """Kill a node, and start it later. This finds a tombstone that expires before the node sees it."""
     _play_both_ways(stage, lambda: stage.down(a), Event.DOWN.of(a), b, c)
 
 
 def _node_paused(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Pause `a`, whose connections stay open. This finds retries that give up."""
+    """Pause a node, whose connections stay open. This finds retries that give up."""
     _play_both_ways(stage, lambda: stage.paused(a), Event.PAUSED.of(a), b, c)
 
 
 def _partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Cut off the largest minority, with `a` in it. This finds a repair that only adds keys."""
+    """Cut off the largest minority. This finds a repair that only adds keys."""
     nodes = stage.nodes
     # With shards, a larger minority could contain a whole shard, which cannot fail over.
     size = 1 if stage.leadership.has_shards else (len(nodes) - 1) // 2
@@ -100,23 +103,23 @@ def _partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def _bridge(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """Cut only the link between `a` and `b`. This finds a third node that does not pass changes on."""
+    """Cut only the link between two nodes. This finds a third node that does not pass changes on."""
     _play_both_ways(stage, lambda: stage.partition([a], [b]), Event.LINK_CUT.of(a, b), a, b)
 
 
 def _one_way(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """Drop the requests of `a`. This finds a node that counts as up to date because it responds."""
+    """Drop a node's requests. This finds a node that counts as up to date because it responds."""
     others = stage.others(a)
     _play_both_ways(stage, lambda: stage.cut(a, others, "lose_requests"), Event.REQUESTS_LOST.of(a), a, b)
 
 
 def _lost_replies(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """Drop the replies from and to `a`. This finds a repeated write that undoes a newer change."""
+    """Drop the replies from and to a node. This finds a repeated write that undoes a newer change."""
     _play_both_ways(stage, lambda: stage.separate(a, cut="lose_replies"), Event.REPLIES_LOST.of(a), a, b)
 
 
 def _late_messages(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Hold back the messages from `b` to `a`, until `c` has replaced their changes with newer ones.
+    """Hold back one node's messages to another, until newer changes have overtaken them.
 
     This finds a node that drops a delete which has overtaken its write.
     """
@@ -139,13 +142,13 @@ def _late_messages(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def _moving_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Let `a` return while the source of what it has missed is away.
+    """Cut off a node, and then the peer that has the changes which it missed.
 
     1. Cut `a` off, and change keys through `b`.
     2. Cut `b` off too, and only then let `a` return.
     3. Read those keys on `a` and `c`, and play further stories.
 
-    This finds a read repair that revives an old value of `a`.
+    This finds a read repair that revives an old value.
     """
     first, second = stage.prepare()
     with ExitStack() as next_cut:
@@ -159,7 +162,7 @@ def _moving_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def _three_way_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Separate `a`, `b` and the rest, and join them again one link at a time.
+    """Split the nodes into three sides, and join one pair of sides at a time.
 
     This finds a result that depends on the order in which the sides merge.
     """
@@ -175,7 +178,7 @@ def _three_way_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def _flapping(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
-    """Hit `a` with three short cuts and a restart, while clients keep writing to every node.
+    """Hit a node with three short cuts and a restart, while clients write to every node.
 
     This finds a write that is lost between a snapshot and the stream of changes that follows it.
     """
@@ -191,7 +194,7 @@ def _flapping(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
 
 
 def _crash_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Cut `a` off, play the stories, and restart all nodes before the heal. In memory, restart only `a`.
+    """Restart all nodes during a partition, or with `durable=False` only the isolated one.
 
     This finds tombstones, or queues of changes for the other side, that are not stored.
     """
@@ -209,7 +212,7 @@ def _crash_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def _empty_node(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Let `a` return without its data.
+    """Restart a node without its data.
 
     1. Kill `a`, play stories on the other nodes, and start it with an empty directory.
     2. Wait until it has refilled itself, and change through it what it has fetched.
@@ -228,7 +231,7 @@ def _empty_node(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def _empty_node_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Cut `a` off, restart it without its data, and send it changes before it has met any peer.
+    """Restart an isolated node without its data, and send it changes.
 
     This finds a node that uses its sequence numbers a second time.
     """
@@ -244,7 +247,7 @@ def _empty_node_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def _empty_node_meets_stale_node(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Let `a` return without its data, and meet only a node that has missed changes.
+    """Restart a node without its data, where it reaches only an outdated peer.
 
     1. Cut `c` off, and play the stories on `a` and `b`.
     2. Kill `a`, move it to the side of `c`, and start it with an empty directory.
@@ -267,7 +270,7 @@ def _empty_node_meets_stale_node(stage: Stage, a: Node, b: Node, c: Node) -> Non
 
 
 def _backlog(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """Cut `a` off while hundreds of keys change. This finds a full queue, or a gap between two pages."""
+    """Cut a node off while hundreds of keys change. This finds a full queue, or a gap between pages."""
     first, second = stage.prepare()
     bulk = stage.prepare_bulk(stage.backlog_keys)
     with stage.during(stage.separate(a), Event.CUT_OFF_WITH_BACKLOG.of(a)):
@@ -277,7 +280,7 @@ def _backlog(stage: Stage, a: Node, b: Node, _c: Node) -> None:
 
 
 def _everything_deleted(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """Cut `a` off, and delete all keys. This finds a node that takes an empty peer for a new one."""
+    """Cut a node off, and delete all keys. This finds a node that takes an empty peer for a new one."""
     first, _ = stage.prepare()
     stage.play_without_fault(first, a, b)
     stage.settle()
@@ -387,11 +390,7 @@ _SLOW_BY_NAME = {
         (crash_points,), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True, attempts=ATTEMPTS[:1]
     ),
     "power_loss": Scenario(
-        (partial(crash_points, power_loss=True),),
-        _CUTS + RESTARTS,
-        _CRASH_STORIES,
-        records_disks=True,
-        attempts=ATTEMPTS[:1],
+        (power_loss,), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True, attempts=ATTEMPTS[:1]
     ),
 }
 

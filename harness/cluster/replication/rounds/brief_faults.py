@@ -1,7 +1,9 @@
-"""The round of the scenario `brief_faults`, in which one node suffers a chain of small injuries.
+"""Hit one node with a full disk, failed syncs, torn writes and short cuts, one after another.
 
 The other scenarios use faults that a store notices, and judge it at once. Here each fault is short, and only
 existing keys change, so that no failure detector, snapshot or new key sets off a repair by luck.
+
+This finds an ignored disk error, a torn log, and a message that is sent twice or never repeated.
 """
 
 from contextlib import nullcontext

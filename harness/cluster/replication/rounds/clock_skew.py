@@ -1,4 +1,7 @@
-"""The rounds of the scenario `clock_skew`: a change replaces what its node has shown, whatever the time."""
+"""Overwrite and delete keys that were written on a node whose clock is a minute ahead.
+
+This finds a change that loses to a value which its node had already returned.
+"""
 
 from collections.abc import Sequence
 

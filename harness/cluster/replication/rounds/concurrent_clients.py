@@ -1,7 +1,10 @@
-"""The rounds of the scenario `concurrent_clients`. A race has a narrow window, so each tries many keys.
+"""Let several clients change the same keys at once, also during a repair.
 
 Every story of a race has two changes of one key, which this module calls its *first* and its *second*. Those
-of `TWO_NODE_RACES` go to two nodes, and those of `ONE_NODE_RACES` go to the same node.
+of `TWO_NODE_RACES` go to two nodes, and those of `ONE_NODE_RACES` go to the same node. A race has a narrow
+window, so each round tries many keys.
+
+This finds ties that nodes break differently, and a repair or a rollback that overwrites a newer change.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,10 +1,12 @@
-"""The rounds of the scenario `crash_in_catch_up`: `c` is killed while it fetches what it has missed.
+"""Kill a node while it fetches the changes that it has missed.
 
 The dangerous moments are short, and a real server takes seconds to restart. So the kills are few, and most
 are aimed: at a write to the node's files, or at a change that it has just begun to show.
 
 Each round begins in the same way: it cuts `c` off, changes some keys through the other nodes, and slows the
 links of `c` down. It then heals the cut, once before each kill.
+
+This finds a change that is confirmed before it is stored, and a partial snapshot that counts as complete.
 """
 
 from collections.abc import Iterator, Sequence

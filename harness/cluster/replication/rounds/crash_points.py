@@ -1,7 +1,9 @@
-"""The one round of the scenarios `crash_points` and `power_loss`.
+"""Record the disks during writes, catch-ups and a failover, and restart all nodes from each crash point.
 
-It records the nodes' disks during a short run, in which the store goes through the steps that are known to be
-dangerous. `crash_trial.py` then checks the store at one instant of that recording after another.
+In the recorded run, the store goes through the steps that are known to be dangerous. `crash_trial.py` then
+checks the store at one instant of that recording after another.
+
+This finds two writes to disk that are in the wrong order.
 """
 
 from cutheal.harness.cluster.crash_points.points import crash_points_of
@@ -37,8 +39,7 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
        Restart it in any case, because no other node repairs what a primary loses in its recovery.
     5. Restart `c`, send a burst of changes, and end the recording right after their acknowledgments.
 
-    This finds two steps on disk that are in the wrong order, or that have to be one. With `power_loss`, it
-    also finds a change that is acknowledged before it is synced.
+    This finds two steps on disk that are in the wrong order, or that have to be one.
     """
     points = crash_points_of(stage.store.parts, stage.points, power_loss=power_loss)
     is_recorded = False
@@ -61,6 +62,15 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
     # A write that is acknowledged too early is lost at the most common kind of point, which would come last.
     points.run.try_end_first()
     try_all_points(stage.check, points.run)
+
+
+def power_loss(stage: Stage, a: Node, b: Node, c: Node) -> None:
+    """Do what `crash_points` does, and also discard what the nodes had not synced.
+
+    After the further writes at each point, all nodes are killed and started once more.
+    This finds a change that is acknowledged before its sync, and a torn end of a log that is not cut off.
+    """
+    crash_points(stage, a, b, c, power_loss=True)
 
 
 def _change_few_keys(stage: Stage, run: CrashPointRun, here: Node, there: Node) -> None:

@@ -1,6 +1,9 @@
-"""The rounds of the scenario `failover`, in each of which the leader `a` loses its role.
+"""Isolate or kill the leader while changes are on their way.
 
-They take very few writes, because many would cause a snapshot, which replaces a wrong log.
+In each round, the leader `a` loses its role. The rounds take very few writes, because many would cause a
+snapshot, which replaces a wrong log.
+
+This finds acknowledged writes that an election loses, and conflicting log entries that survive it.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,7 @@
-"""The rounds of the scenario `far_behind`, in which the node `c` has much to catch up on."""
+"""Interrupt the transfer of large values, and let a follower miss 6,000 changes and 64 MB.
+
+This finds a follower that cannot catch up because the log is gone, or the snapshot is too large.
+"""
 
 from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node

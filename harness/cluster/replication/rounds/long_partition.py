@@ -1,7 +1,9 @@
-"""The rounds of the scenario `long_partition`, whose cuts outlast most timers of a store.
+"""Isolate the leader, and then split the nodes evenly, each for ten times `for_s`.
 
 A store may keep its promises only until a timer ends, and then prefer to be available. So clients keep
 sending changes throughout each cut.
+
+This finds a leader that stops waiting for its replicas, and half of the nodes acting as a quorum.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

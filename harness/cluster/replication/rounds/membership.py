@@ -11,7 +11,10 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 
 
 def replace_follower(stage: Stage, _a: Node, _b: Node, c: Node) -> None:
-    """Lose `c` for good, and replace it. This finds a new node that misses keys, or their deletes."""
+    """Kill a follower for good and replace it, and in the next round the leader.
+
+    This finds a new node that misses keys, or their deletes.
+    """
     _replace(stage, c, is_leader=False)
 
 
@@ -46,7 +49,7 @@ def grow_and_shrink(stage: Stage, a: Node, b: Node, c: Node) -> None:
     3. Add another node, which thus has to start from a snapshot, and with members that were read from disk.
     4. Remove `c`, and then the leader. The check restarts the remaining nodes afterward.
 
-    This finds a list of members that a snapshot or a restart forgets, and a write that a change loses.
+    This finds a list of members that a snapshot or a restart forgets, and a write that is lost meanwhile.
     """
     run, members = ScenarioRun(stage), stage.store.parts.members
     with stage.short_round(Event.RAN.of()):
@@ -88,7 +91,7 @@ def grow_and_shrink(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def removed_node_returns(stage: Stage, _a: Node, _b: Node, c: Node) -> None:
-    """Let a node come back that does not know that it has been removed.
+    """Remove an isolated node, and let it come back with its old data.
 
     1. Cut `c` off, and remove it.
     2. Delete most keys, and rest.

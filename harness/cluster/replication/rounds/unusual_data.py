@@ -1,4 +1,8 @@
-"""The round of the scenario `unusual_data`, with keys and values that a repair may encode differently."""
+"""Cut a node off, and change keys and values that are empty, large, or have special characters.
+
+This finds a repair that uses another encoding, and a node that accepts what its peers cannot read.
+`size_limits.py` has the last round.
+"""
 
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients.sample_writes import Sample
