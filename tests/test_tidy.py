@@ -20,7 +20,7 @@ MANUAL = {"README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SE
 FILES = MANUAL | {"pyproject.toml", "LICENSE", "tox.ini", "mkdocs.yml"}
 MYPY = "mypy --cache-dir=/dev/null" if "CI" in os.environ else "mypy"
 """CI discards its clone, and writing the cache takes a quarter of mypy's time."""
-MDFORMAT = f"mdformat --check {' '.join(sorted(MANUAL))} docs harness tests"
+MDFORMAT = f"mdformat --check {' '.join(sorted(MANUAL))} docs harness nodecore tests"
 BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")
 """The AST fields in which a statement contains other statements."""
 BANNED_WORDS = ("TO" + "DO", "FIX" + "ME", "XX" + "X", "NotImplemented" + "Error", "time." + "sleep(")

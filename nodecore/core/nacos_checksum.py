@@ -1,4 +1,4 @@
-"""Computes the checksum of an instance list exactly as Nacos 1.4 does (protocol.md, "Checksums").
+"""Computes the checksum of an instance list exactly as Nacos 1.4 does (README.md, "Checksums").
 
 Nacos hashes Java's string form of the values, so this module reproduces Java's formatting and sort order.
 """

@@ -1,4 +1,4 @@
-"""Builds and parses the keys under which Nacos stores its records (protocol.md, "Keys").
+"""Builds and parses the keys under which Nacos stores its records (README.md, "Keys").
 
 A service is identified by a namespace and a grouped name, `group@@service`. `namespace_of` and `service_of`
 invert the key functions for every namespace that does not contain `##`. For `persistent_key`, the namespace

@@ -1,4 +1,4 @@
-"""Pushes changed instance lists to subscribers over UDP (R20; protocol.md, "Pushes").
+"""Pushes changed instance lists to subscribers over UDP (R20; README.md, "Pushes").
 
 A push goes only to a client that has requested the list within the last `push_cache_s`, and is resent once if
 it is not acknowledged. Changes are coalesced for 0.1 s, where Nacos uses 1 s.

@@ -1,6 +1,6 @@
 """The JSON responses of the client and catalog APIs, as Nacos 1.4 writes them.
 
-The formats are described in protocol.md, "The client API".
+The formats are described in README.md, "Requests and responses".
 """
 
 from collections.abc import Iterable
@@ -22,7 +22,7 @@ CODE_UNKNOWN_INSTANCE = 20404
 
 
 class ListFormat(Struct, frozen=True):
-    """The parts of a request that affect how its list is formatted (protocol.md, "Clients of Nacos")."""
+    """The parts of a request that affect how its list is formatted (README.md, "Clients of Nacos")."""
 
     agent: str = ""
     clusters: str = ""

@@ -1,4 +1,4 @@
-"""The encoding and decoding of HTTP responses between members (protocol.md, "Messages between members")."""
+"""The encoding and decoding of HTTP responses between members (README.md, "Messages between members")."""
 
 from typing import Any
 

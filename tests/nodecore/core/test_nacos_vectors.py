@@ -1,4 +1,4 @@
-"""The hash, the checksum and the key format match the test vectors from Nacos in protocol.md."""
+"""The hash, the checksum and the key format match the test vectors from Nacos in nodecore/README.md."""
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Replays the traffic of the Nacos clients for Java (1.4.6), Go (1.1.5) and JavaScript (npm 2.6.3).
 
-The requests were captured from the real clients (see protocol.md). They are sent over raw sockets, so that no
+The requests were captured from the real clients. They are sent over raw sockets, so that no
 HTTP library normalizes them.
 """
 

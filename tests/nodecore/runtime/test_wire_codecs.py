@@ -133,7 +133,7 @@ def test_datum_round_trips() -> None:
 def test_peer_messages_encode_to_nacos_requests(
     message: SyncDelete | Pull | FetchSnapshot | Verify, method: str, target: str, body: bytes | None
 ) -> None:
-    """The method, path, query and body are those specified in protocol.md."""
+    """The method, path, query and body are those specified in nodecore/README.md."""
     call = encode_request(message, SELF)
     assert (call.method, call.target, call.body) == (method, target, body)
     assert dict(call.headers).get("X-Ring") == (
