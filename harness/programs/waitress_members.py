@@ -5,7 +5,7 @@ from pkgutil import resolve_name
 
 from cutheal.harness.programs.protocol import ProgramError
 
-NEWEST_TESTED = "3.0.2"
+NEWEST_TESTED = "3.1.1"
 
 _MEMBERS = {
     "waitress.channel:HTTPChannel": (
@@ -63,7 +63,7 @@ def _names_of(owner: str) -> set[str]:
     """Return the members of a module or a class, with the attributes that its instances are given."""
     try:
         found = resolve_name(owner)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return set()
     bases = getattr(found, "__mro__", ())
     setters = [vars(base).get(method) for base in bases for method in ("__init__", "parse_header")]

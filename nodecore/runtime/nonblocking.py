@@ -11,7 +11,7 @@ import threading
 class WouldBlock(BaseException):
     """The request cannot complete without blocking, and this thread must not block. It is safe to retry.
 
-    This is not an `Exception`, because waitress would catch that and send a 500.
+    This is not an `Exception`, because a handler of errors would catch that and send a 500.
     """
 
 

@@ -61,10 +61,15 @@ class InlineDispatcher:
 
     def _try_inline(self, channel: _Channel) -> bool:
         """Run a request on this thread. Return False if it has to be restarted on a worker."""
+        # `channel.service` answers every exception with a 500, so the application has to run before it.
+        request = channel.requests[0]
         try:
-            channel.service()
+            if request.error or not channel.connected:
+                channel.service()
+            else:
+                _finish(channel, _ServedTask(channel.task_class(channel, request)))
         except WouldBlock:
-            channel.requests[0].get_body_stream().seek(0)
+            request.get_body_stream().seek(0)
             return False
         except Exception:  # noqa: BLE001 - A bug in one request must not stop the loop.
             _log.exception("a request could not be served")
@@ -76,6 +81,33 @@ class InlineDispatcher:
         missing = len(self._pool.queue) - idle_threads
         if missing > 0 and threads < self._max_threads:
             self._pool.set_thread_count(min(threads + missing, self._max_threads))
+
+
+class _ServedTask:
+    """Runs a task of waitress at once, and stands in for it afterward. Raises `WouldBlock`."""
+
+    def __init__(self, task: Any) -> None:
+        self._error: Exception | None = None
+        try:
+            task.service()
+        except Exception as error:  # noqa: BLE001 - `service` passes it on to waitress
+            self._error = error
+        self.request = task.request
+        self.wrote_header = task.wrote_header
+        self.close_on_finish = task.close_on_finish
+
+    def service(self) -> None:
+        if self._error:
+            raise self._error
+
+
+def _finish(channel: _Channel, task: _ServedTask) -> None:
+    """Let waitress do what follows a task: answer its error, and close the connection or keep it."""
+    channel.task_class = lambda *_: task
+    try:
+        channel.service()
+    finally:
+        del channel.task_class
 
 
 def _can_run_inline(channel: _Channel) -> bool:
