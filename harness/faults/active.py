@@ -205,7 +205,7 @@ class ActiveCut(ActiveFault):
         cut: Cut,
         edges: Sequence[Edge],
         effects: frozenset[tuple[str, Effect]],
-        heal: Callable[["ActiveCut"], None],
+        heal: Callable[[ActiveCut], None],
         description: str = "",
         explain: Explain = no_explanation,
     ) -> None:
@@ -214,7 +214,8 @@ class ActiveCut(ActiveFault):
         # The facts are those of a grudge until the creator sets more specific ones.
         super().__init__(description, heal, explain, facts=FaultFacts(FaultKind.GRUDGE, cut=str(cut)))
         self.cut = cut
-        self.edges = tuple(edges)
+        self.edges = self.injected_edges = tuple(edges)
+        """Only `edges` includes the nodes that have been added since."""
         self.effects = effects
         self.selector: Selector | None = None
         """The requests between nodes that it applies to, or None if it applies to all traffic."""

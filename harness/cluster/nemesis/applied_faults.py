@@ -99,7 +99,7 @@ def _process_faults(cluster: ClusterParts, timeline: _Timeline) -> Iterator[Sche
 
 def _network_faults(fault: ActiveCut) -> Iterator[Fault]:
     """Yield the partition that cuts exactly these edges or, if there is none, one fault for each edge."""
-    edges, cut = fault.edges, fault.cut
+    edges, cut = fault.injected_edges, fault.cut
     requests = None if fault.selector is None else _selected_requests(fault.selector)
     cut_text = str(Cut(cut.kind, cut.amounts))  # A schedule has a separate field for the port.
     sides = _sides(edges)
