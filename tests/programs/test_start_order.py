@@ -142,8 +142,8 @@ def test_a_node_of_any_program_can_be_added_and_removed(cluster_factory, netns):
 def test_adding_a_node_says_what_is_missing(cluster_factory):
     with pytest.raises(Unsupported, match="grow_to="):
         cluster_factory(program=server(), nodes=1).add_node()
-    with pytest.raises(Unsupported, match="program="):
-        cluster_factory(nodes={"db": server()}, grow_to=2).add_node()
+    with pytest.raises(Unsupported, match="like="):
+        cluster_factory(nodes={"db": server(), "web": server(boot_real_s=30)}, grow_to=3).add_node()
 
 
 class ClientError(Exception):

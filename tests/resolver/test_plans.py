@@ -77,14 +77,6 @@ def test_each_node_is_in_one_group(keywords, groups):
     assert sorted(plan.nodes) == sorted(groups.replace("|", "").split())
 
 
-def test_a_compose_file_becomes_a_node_for_each_replica(tmp_path):
-    file = tmp_path / "compose.yaml"
-    file.write_text("services:\n  db: {image: db, deploy: {replicas: 2}}\n  web: {image: web}\n")
-    plan = resolve(nodes=Compose(file))
-    assert list(plan.nodes) == ["db-1", "db-2", "web"]
-    assert plan.netns
-
-
 def test_only_the_nodes_that_serve_clients_are_writers():
     (group,) = resolve(program=Pair()).groups
     assert group.writers == ("a", "b")

@@ -25,6 +25,14 @@ def read(tmp_path):
     return read
 
 
+def test_a_compose_file_becomes_a_node_for_each_replica(tmp_path):
+    file = tmp_path / "compose.yaml"
+    file.write_text("services:\n  db: {image: db, deploy: {replicas: 2}}\n  web: {image: web}\n")
+    plan = resolve(nodes=Compose(file))
+    assert list(plan.nodes) == ["db-1", "db-2", "web"]
+    assert plan.netns
+
+
 @pytest.fixture
 def web(read):
     """Return a function that returns the container of a service with the given keys."""
