@@ -175,7 +175,7 @@ def _needs_shim(pid: int) -> bool:
     try:
         with Path(f"/proc/{pid}/mem").open("rb") as memory:
             return len(os.pread(memory.fileno(), _GENERATION.size, _STATE_ADDRESS)) != _GENERATION.size
-    except (FileNotFoundError, ProcessLookupError):  # The process has exited.
+    except FileNotFoundError, ProcessLookupError:  # The process has exited.
         return False
     except PermissionError as error:
         raise memory_access_error(pid, error) from error

@@ -28,7 +28,7 @@ pytestmark = needs_dilation
 WAITS = str(Path(__file__).with_name("timed_waits.py"))
 
 
-SHIM_COMPILER = "12.2.0"
+SHIM_COMPILER = "16.2.0"
 
 
 def test_committed_shim_matches_its_source():

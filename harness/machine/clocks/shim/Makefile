@@ -3,7 +3,7 @@
 #     make -C harness/machine/clocks/shim          rebuild the committed executable
 #     make -C harness/machine/clocks/shim check    fail unless it matches the source, byte for byte
 #
-# The committed executable is built with gcc 12.2.0 and binutils 2.40, as in Debian 12.
+# The committed executable is built with GCC 16.2.0 and binutils 2.46.1, from conda-forge.
 
 CC = gcc
 OUTPUT = ../timeshim
@@ -11,7 +11,7 @@ SOURCES = $(sort $(wildcard *.c))
 PAYLOAD_SOURCES = $(sort $(wildcard payload/*.c payload/*.S))
 
 # There is no libc, so the compiler must not emit calls to it or rely on its stack canary.
-CFLAGS = -Os -Wall -Wextra -Werror -Wno-missing-field-initializers
+CFLAGS = -std=gnu23 -Os -Wall -Wextra -Werror -Wno-missing-field-initializers
 CFLAGS += -ffreestanding -fno-stack-protector -fno-tree-loop-distribute-patterns
 CFLAGS += -fpie -fcf-protection=none -fno-asynchronous-unwind-tables
 # These flags follow from the rules in payload.h. The last one keeps the stack frames small.

@@ -25,13 +25,13 @@ _LIBC = ctypes.CDLL(None)
 
 class Probe(NamedTuple):
     syscall: str
-    run: Callable[["Kernel"], None]
+    run: Callable[[Kernel], None]
 
 
 PROBES: dict[str, Probe] = {}
 
 
-def add_probe(syscall: str, variant: str, run: Callable[["Kernel"], None]) -> None:
+def add_probe(syscall: str, variant: str, run: Callable[[Kernel], None]) -> None:
     name = f"{syscall}-{variant}"
     assert name not in PROBES
     PROBES[name] = Probe(syscall, run)
