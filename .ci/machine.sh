@@ -94,9 +94,9 @@ step_downloads() {
     ln -sf ../devpi/bin/devpi-{init,server} .venv/bin/
 }
 
-# It has compiled code, so each environment needs a copy for its own version of Python.
+# It has no wheel for this Python, so it is built for the stable ABI.
 install_old_pycrdt() {
-    .venv/bin/uv pip install --quiet --python "$1" --no-deps --target "$1/old-pycrdt" pycrdt==0.12.43
+    PYO3_USE_ABI3_FORWARD_COMPATIBILITY=1 .venv/bin/uv pip install --quiet --python "$1" --no-deps --target "$1/old-pycrdt" pycrdt==0.12.43
 }
 
 # Build the second versions of NATS and etcd, and the kernel for deterministic runs, unless they exist.
@@ -122,17 +122,11 @@ install_packages() {
     DEBIAN_FRONTEND=noninteractive quietly apt-get install --yes --no-install-recommends "$@"
 }
 
-# Create or update an environment that records which lines run. That needs Python 3.12 or newer.
+# Create or update an environment that records which lines run.
 create_recording_environment() {
-    local environment=$1 python=.venv/bin/python
-    if [[ ! -x $environment/bin/python ]]; then
-        install -d -m 0755 .tox
-        if ! "$python" -c 'import sys; sys.monitoring' 2>/dev/null; then
-            quietly "$python" -m tests.systems.fetched python .tox/fetched-python 3.13
-            python=$(realpath .tox/fetched-python/bin/python)
-        fi
-        .venv/bin/uv venv --quiet --python "$python" "$environment"
-    fi
+    local environment=$1
+    install -d -m 0755 .tox
+    .venv/bin/uv venv --quiet --allow-existing --python .venv "$environment"
     .venv/bin/uv pip install --quiet --python "$environment" --editable '.[test]'
     install_old_pycrdt "$environment"
     "$environment/bin/python" -m tests.line_coverage install
@@ -162,16 +156,6 @@ stop_docker() {
     if [[ -n ${docker_pid-} ]]; then
         kill "$docker_pid" 2>/dev/null || true
         wait "$docker_pid" || true
-    fi
-}
-
-# Prefer the system's Python to one that was built without optimizations, as pyenv does, which is much slower.
-select_python() {
-    local is_optimized='import sys, sysconfig; sys.exit("--enable-optimizations" not in sysconfig.get_config_var("CONFIG_ARGS"))'
-    local is_usable='import ensurepip, sys; sys.exit(sys.version_info < (3, 11))'
-    if [[ $PATH != /usr/bin:* ]] && ! python3 -c "$is_optimized" 2>/dev/null &&
-        /usr/bin/python3 -c "$is_usable" 2>/dev/null; then
-        PATH=/usr/bin:$PATH
     fi
 }
 

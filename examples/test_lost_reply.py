@@ -24,7 +24,7 @@ class CounterService(BaseHTTPRequestHandler):
 def post_with_retry(url, headers):
     try:
         requests.post(url, headers=headers, timeout=2)
-    except (requests.Timeout, requests.ConnectionError):
+    except requests.Timeout, requests.ConnectionError:
         requests.post(url, headers=headers, timeout=30)
 
 

@@ -6,7 +6,7 @@ permissions:
   contents: read
 
 env:
-  # Where cutheal comes from: its repository, at a commit that you have tried. A wheel will do too: ./cutheal-0.15.0-py3-none-any.whl
+  # Where cutheal comes from: its repository, at a commit that you have tried. A wheel will do too: ./cutheal-0.16.0-py3-none-any.whl
   CUTHEAL: git+https://github.com/OWNER/cutheal@COMMIT
 
 jobs:
@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version: "3.15"
       - run: pip install "$CUTHEAL" -r requirements.txt
       - run: cutheal toxiproxy install
       # Needed if a test names a version, as in Postgres(version="16"). py-rattler is cutheal's extra `servers`.

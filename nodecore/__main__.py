@@ -160,7 +160,7 @@ def _serve(
     log.write("info", "stopped")
 
 
-def _start_raft(config: NodeConfig, runtime: Runtime, listener: socket.socket) -> "RaftProtocol":
+def _start_raft(config: NodeConfig, runtime: Runtime, listener: socket.socket) -> RaftProtocol:
     """Start the CP protocol. This does not wait for a leader, because the rest of the node needs none."""
     from cutheal.nodecore.raft.protocol import RaftProtocol  # noqa: PLC0415 - It imports cryptography.
 
@@ -171,7 +171,7 @@ def _start_raft(config: NodeConfig, runtime: Runtime, listener: socket.socket) -
 
 
 def _create_servers(
-    manager: ServiceManager, raft: "RaftProtocol | None", sockets: _ListeningSockets
+    manager: ServiceManager, raft: RaftProtocol | None, sockets: _ListeningSockets
 ) -> Servers:
     limits = manager.runtime.config.limits
     backend = Backend(manager)

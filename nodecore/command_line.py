@@ -126,5 +126,5 @@ def _add_raft_options(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _list_defaults(table: type[Timings] | type[Limits]) -> str:
+def _list_defaults(table: type[Timings | Limits]) -> str:
     return ", ".join(f"{field.name} ({field.default})" for field in fields(table))

@@ -144,7 +144,7 @@ class Timings:
     call_timeout_min_real_s: float = 0.3
     """The minimum timeout of a call, because scheduling delays do not shrink with the time scale."""
 
-    def scaled(self, time_scale: float) -> "Timings":
+    def scaled(self, time_scale: float) -> Timings:
         """Return these timings in wall-clock seconds.
 
         Raft timings stay at or above `RAFT_FLOORS_REAL_S`, and other `*_timeout_s` values at or above

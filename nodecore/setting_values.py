@@ -6,14 +6,12 @@ Each parser takes the name of the setting, for its error message, and the raw va
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from cutheal.nodecore.config import TIME_SCALE_MIN, Limits, Profile, Timings, VerifyBy, parse_address
 from cutheal.outcomes.errors import CuthealError
 
 LOG_LEVELS = ("debug", "info", "warning", "error")
-
-_Table = TypeVar("_Table", Timings, Limits)
 
 
 class SettingsError(CuthealError):
@@ -25,7 +23,9 @@ def parse_setting(name: str, value: object) -> Any:
     return _PARSERS[name](name, value)
 
 
-def override_numbers(defaults: _Table, overrides: Mapping[str, object], section: str) -> _Table:
+def override_numbers[TableT: (Timings, Limits), Table: (Timings, Limits)](
+    defaults: TableT, overrides: Mapping[str, object], section: str
+) -> TableT:
     """Return the timings or limits with some values replaced. Each must be a finite positive number."""
     field_types = {field.name: type(getattr(defaults, field.name)) for field in fields(defaults)}
     changes = {}

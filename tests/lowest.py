@@ -12,11 +12,7 @@ from pathlib import Path
 
 PYPROJECT = Path(__file__).parent.parent / "pyproject.toml"
 
-COMPANIONS = (
-    "celery>=5",  # The resolver would otherwise try releases that no longer build.
-    "markupsafe<2.1",  # Jinja2 2.11 does not import with a later one, and does not say so.
-    "pytest-subtests",  # The suite uses the `subtests` fixture, which pytest has had since 9.0.
-)
+COMPANIONS = ("celery>=5",)  # The resolver would otherwise try releases that no longer build.
 
 
 def lower_bounds() -> dict[str, str]:

@@ -19,7 +19,6 @@ EXPECTED_SKIPS = (
     r": not applicable: ",  # cutheal skips a test whose only check is ruled out.
     r"::1 is",  # IPv6 is optional.
     r"tests/machine/clocks/.*(newer kernel|address space layout)",  # CI does not choose its kernel.
-    r"sys.monitoring needs",  # Some jobs use Python 3.11 on purpose.
     r"git fetch --unshallow",  # A shallow clone lacks the last release.
 )
 """Regular expressions that are searched in `NODE_ID: REASON`."""
@@ -66,7 +65,7 @@ class SkipPolicy:
         if self._unexpected and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
-    def pytest_terminal_summary(self, terminalreporter: "pytest.TerminalReporter") -> None:
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         if self._unexpected:
             terminalreporter.section("unexpected skips, which fail this run (tests/skip_policy.py)", red=True)
             for skip in sorted(self._unexpected):

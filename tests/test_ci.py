@@ -103,7 +103,7 @@ def test_every_suite_has_a_described_tox_environment():
 
 def test_github_workflow_runs_everything_on_a_schedule():
     workflow = (ROOT / ".github" / "workflows" / "ci.yml").read_text()
-    assert "bash .ci/run ${{ matrix.arguments }}" in workflow
+    assert "bash .ci/run $ARGUMENTS" in workflow
     assert "cron:" in workflow
     assert re.search(r"'schedule'.*'--all'", workflow)
 

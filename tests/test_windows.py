@@ -83,7 +83,7 @@ def python(tmp_path: Path) -> Python:
     # Without `pwd`, pytest may not know the user, and all users would compete for /tmp/pytest-of-unknown.
     environment["PYTEST_DEBUG_TEMPROOT"] = os.fspath(tmp_path)
 
-    def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
+    def run(*arguments: str) -> subprocess.CompletedProcess[str]:
         command = [sys.executable, *arguments]
         return subprocess.run(
             command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False

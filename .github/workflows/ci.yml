@@ -20,20 +20,11 @@ concurrency:
 
 jobs:
   ci:
-    name: .ci/run ${{ matrix.arguments }} (Python ${{ matrix.python }})
+    name: .ci/run
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.minutes }}
-    strategy:
-      fail-fast: false
-      matrix:
-        include:
-          # The oldest versions of the dependencies need the oldest Python.
-          - python: "3.11"
-            arguments: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '--all' || '' }}
-            minutes: 360
-          - python: "3.14"
-            arguments: test docs
-            minutes: 20
+    timeout-minutes: 360
+    env:
+      ARGUMENTS: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '--all' || '' }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -44,7 +35,6 @@ jobs:
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
 
       - name: Make room for the servers and the kernel build
-        if: matrix.python == '3.11'
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
 
       # A job's `container:` would get the runner's Docker socket, and that daemon cannot mount the container's
@@ -55,8 +45,8 @@ jobs:
         run: >-
           docker run --rm --init --privileged --cgroupns=host --shm-size=2g
           --volume /tmp --volume "$GITHUB_WORKSPACE:/checkout:ro"
-          python:${{ matrix.python }}-bookworm
-          sh -c 'cp -R /checkout /cutheal-ci && cd /cutheal-ci && exec bash .ci/run ${{ matrix.arguments }}'
+          python:3.15-bookworm
+          sh -c "cp -R /checkout /cutheal-ci && cd /cutheal-ci && exec bash .ci/run $ARGUMENTS"
 
   macos:
     name: The core on macOS
@@ -69,7 +59,7 @@ jobs:
 
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
 
       - name: Install cutheal and Toxiproxy
         run: tests/run --version

@@ -21,7 +21,7 @@ from functools import cache
 from queue import Empty, SimpleQueue
 from traceback import StackSummary
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, cast
 
 from cutheal.outcomes.errors import CuthealError
 from cutheal.output.stacks import stack_of_coroutine
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-T = TypeVar("T")
 
 _Outcome = tuple[object, BaseException | None]
 """The value that a call returned, or the exception that it raised."""
@@ -50,8 +49,8 @@ class WrongLoop(CuthealError, TypeError):
     """A coroutine would have to run in an event loop that is blocked. The message names an alternative."""
 
 
-def resolve_awaitable(
-    result: Awaitable[T] | T, *, within_real_s: float | None = None, loop: "AbstractEventLoop | None" = None
+def resolve_awaitable[T](
+    result: Awaitable[T] | T, *, within_real_s: float | None = None, loop: AbstractEventLoop | None = None
 ) -> T:
     """Return a callback's result, after running it to completion if it is awaitable.
 
@@ -107,7 +106,7 @@ class SyncWrapper:
 class _TestLoop:
     """The event loop of an asynchronous test, on whose behalf a worker thread is waiting."""
 
-    loop: "AbstractEventLoop"
+    loop: AbstractEventLoop
     is_abandoned: bool = False
     """Whether the test has stopped waiting, as when it is canceled. The thread then ends at its next poll."""
 
@@ -115,7 +114,7 @@ class _TestLoop:
 _TEST_LOOP: ContextVar[_TestLoop | None] = ContextVar("_TEST_LOOP", default=None)
 
 
-def resolve_in_test_loop(result: Awaitable[T] | T, instead: str, within_real_s: float | None) -> T:
+def resolve_in_test_loop[T](result: Awaitable[T] | T, instead: str, within_real_s: float | None) -> T:
     """Like `resolve_awaitable`, for a callback that may use objects that belong to the test's own event loop.
 
     Args:
@@ -140,7 +139,7 @@ def resolve_in_test_loop(result: Awaitable[T] | T, instead: str, within_real_s: 
     return resolve_awaitable(result, within_real_s=within_real_s)
 
 
-async def wait_in_thread(wait: Callable[[], T]) -> T:
+async def wait_in_thread[T](wait: Callable[[], T]) -> T:
     """Run a blocking wait in a thread, so that the caller's event loop keeps running.
 
     Awaitables that the wait passes to `resolve_in_test_loop` run in the caller's loop.
@@ -170,7 +169,7 @@ async def wait_in_thread(wait: Callable[[], T]) -> T:
     return cast("T", _unwrap(value, error))
 
 
-def _run_in_loop(awaitable: Awaitable[T], within_real_s: float | None, loop: "AbstractEventLoop") -> T:
+def _run_in_loop[T](awaitable: Awaitable[T], within_real_s: float | None, loop: AbstractEventLoop) -> T:
     import asyncio  # noqa: PLC0415
 
     if loop is running_loop():
@@ -227,7 +226,7 @@ def _discard(result: object) -> None:
         close()
 
 
-def running_loop() -> "AbstractEventLoop | None":
+def running_loop() -> AbstractEventLoop | None:
     """Return the event loop that is running in this thread, if any."""
     import asyncio  # noqa: PLC0415
 
@@ -236,14 +235,14 @@ def running_loop() -> "AbstractEventLoop | None":
     return None
 
 
-def _background_loop() -> "AbstractEventLoop":
+def _background_loop() -> AbstractEventLoop:
     """Return the shared loop, which runs until the process exits. A forked child starts its own."""
     with _LOOP_START_LOCK:
         return _start_loop(os.getpid())
 
 
 @cache
-def _start_loop(pid: int) -> "AbstractEventLoop":
+def _start_loop(pid: int) -> AbstractEventLoop:
     import asyncio  # noqa: PLC0415
 
     loop = asyncio.new_event_loop()

@@ -4,13 +4,9 @@ The report builds its headline from these fields and never parses an exception's
 reworded freely. The field names are stored in bundles and must not change.
 """
 
-from typing import TypeVar
-
 from msgspec import Struct, structs
 
 _ATTRIBUTE = "cutheal_failure_facts"
-
-E = TypeVar("E", bound=BaseException)
 
 
 class TimedOutWait(Struct, frozen=True):
@@ -52,7 +48,7 @@ class FailureFacts(Struct, frozen=True, omit_defaults=True):
     is_of_machine: bool = False
 
 
-def with_facts(error: E, **fields: object) -> E:
+def with_facts[E: BaseException](error: E, **fields: object) -> E:
     """Add fields of `FailureFacts` to an exception, and return the exception.
 
     Example:

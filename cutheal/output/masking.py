@@ -12,7 +12,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
 from itertools import accumulate, islice
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from urllib.parse import quote, quote_plus, unquote
 
 from cutheal.output.secret_forms import (
@@ -64,8 +64,6 @@ _short_spellings: list[str] = []
 _places: dict[str, list[tuple[str, int]]] = {}
 """Maps each substring of `GRAM_CHARS` characters to the spellings that have it, and its offset in them."""
 
-T = TypeVar("T")
-
 
 def masked(text: str, substitute: Callable[[str], str] | None = None) -> str:
     """Return a text without the secrets that have been learned, or that have the form of one.
@@ -105,7 +103,7 @@ def masked_argument(argument: str) -> str:
     return f"{name}={MASK}" if _is_secret(name, value) else masked(argument)
 
 
-def masked_data(data: T, mask: Callable[[str], str] = masked) -> T:
+def masked_data[T](data: T, mask: Callable[[str], str] = masked) -> T:
     """Return a copy of nested lists, tuples and dicts in which every string is masked."""
     return cast("T", _map_strings(data, cache(mask)))
 

@@ -1,9 +1,8 @@
 """Recognizes a secret by its name or by the text around it, as in `password=...` or `redis://:...@host`.
 
 Node logs can be large, so each pattern takes linear time: it begins with a keyword or a delimiter, and
-either consumes what it has scanned or stops at the next place where it could begin. A repeated group is
-atomic instead of possessive, because Python before 3.11.5 matches a possessive one wrongly. In a long text, a
-form is tried only on the lines that have one of its hints.
+either consumes what it has scanned or stops at the next place where it could begin. In a long text, a form is
+tried only on the lines that have one of its hints.
 """
 
 import re

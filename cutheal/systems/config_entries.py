@@ -75,7 +75,7 @@ def read_yaml(path: Path, *, as_strings: bool = False) -> list[Entry]:
         raise too_deep(str(path)) from None
     except UnreadableFile:
         raise
-    except (yaml.YAMLError, ValueError):
+    except yaml.YAMLError, ValueError:
         raise UnreadableFile(f"{path} is not valid YAML") from None
     if not isinstance(document, dict):
         raise UnreadableFile(f"{path}: expected YAML with lines such as `name: value`")

@@ -194,7 +194,7 @@ class NotFetched(NotInstalled):
         self.download = download
 
 
-def _run_installer(request: dict[str, Any], lock: int) -> Generator[dict[str, Any], None, None]:
+def _run_installer(request: dict[str, Any], lock: int) -> Generator[dict[str, Any]]:
     """Yield the installer's events. If it stalls or dies, the last one says so."""
     ours, theirs = socket.socketpair()
     with ours, theirs:

@@ -105,7 +105,7 @@ def _read(pattern: str) -> str | None:
     try:
         # The server joins the files as they are, even if one does not end with a newline.
         joined = b"".join(path.read_bytes() for path in map(Path, paths) if not path.is_dir())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return joined.decode(errors="surrogateescape")
 

@@ -48,11 +48,11 @@ class Software:
     version_arguments: Sequence[str] = ("--version",)
     packages: Sequence[str] = ()
     example: str = ""
-    fork: "Software | None" = None
+    fork: Software | None = None
 
     def find(
         self, bin_dir: str | Path | None, named: NamedVersion | None = None, add_ons: Sequence[str] = ()
-    ) -> "Installation":
+    ) -> Installation:
         """Return the server in `bin_dir`, or else wherever it is installed. It downloads nothing.
 
         `add_ons` are further packages on conda-forge that a fetched server needs.
@@ -83,7 +83,7 @@ class Software:
         remedy = "cutheal cannot fetch it, so install it and pass its bin_dir="
         raise NotInstalled(f"{wanted} is not installed{instead}; {remedy}")
 
-    def product(self, named: NamedVersion) -> "Software":
+    def product(self, named: NamedVersion) -> Software:
         """Return itself or its fork, whichever a version names. Raises ProgramError if none can work."""
         products = {software.name.lower(): software for software in (self, self.fork) if software}
         product = products.get(named.product or self.name.lower())
@@ -97,7 +97,7 @@ class Software:
             )
         return product
 
-    def fetched(self, named: NamedVersion, add_ons: Sequence[str]) -> "Installation":
+    def fetched(self, named: NamedVersion, add_ons: Sequence[str]) -> Installation:
         """Return the server in the cache, whatever is installed. Raises NotFetched."""
         product = self.product(named)
         fork = None if named.product else self.fork
@@ -123,7 +123,7 @@ class Software:
         directories = self.usual_directories() if bin_dir is None else [Path(bin_dir).expanduser()]
         return _executables(self.executables, directories)
 
-    def identify(self, server: Path) -> "Installation":
+    def identify(self, server: Path) -> Installation:
         """Return the product and the version of a server. Raises ProgramError if it does not run."""
         version, output = _version_of(server, *self.version_arguments)
         is_fork = self.fork and self.fork.name.lower() in f"{server.resolve().name} {output}".lower()
@@ -135,7 +135,7 @@ class Software:
             return self.missing()
         return NotInstalled(f"bin_dir: there is no executable {' or '.join(self.executables)} in {bin_dir}")
 
-    def mismatch(self, named: NamedVersion, found: "Installation") -> ProgramError:
+    def mismatch(self, named: NamedVersion, found: Installation) -> ProgramError:
         """Return the error for a server that has to be used, but has another version than the test names."""
         wanted = f"{self.product(named).name} {dotted(named.numbers)}".strip()
         return ProgramError(f"version: expected {wanted}, got {found}; change version= or bin_dir=")
@@ -144,7 +144,7 @@ class Software:
         """Return whether a directory has the server."""
         return bin_dir is not None and any(self.servers(bin_dir))
 
-    def checked(self, found: "Installation") -> "Installation":
+    def checked(self, found: Installation) -> Installation:
         """Return an installation, or raise ProgramError if it is too old."""
         oldest = found.software.oldest
         if found.version < oldest:

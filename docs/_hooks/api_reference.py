@@ -85,7 +85,7 @@ RETURNED = {
 """These have an entry although they are not exported."""
 
 
-def on_page_markdown(markdown: str, *, page: "Page", **_: object) -> str:
+def on_page_markdown(markdown: str, *, page: Page, **_: object) -> str:
     """Expand the API page, and leave all other pages as they are."""
     if page.file.src_uri != API_PAGE:
         return markdown

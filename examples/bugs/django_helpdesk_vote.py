@@ -1,6 +1,6 @@
 """django-helpdesk records a vote without counting it if the database fails. The test is expected to fail.
 
-pip install django-helpdesk==2.6.1 django==6.1.4  # needs Python 3.12
+pip install django-helpdesk==2.6.1 django==6.1.4
 """
 
 import pytest

@@ -1,6 +1,6 @@
 """Django responds with 400 if the database fails while it saves a session. The test is expected to fail.
 
-pip install django==6.1.4  # needs Python 3.12
+pip install django==6.1.4
 """
 
 import pytest

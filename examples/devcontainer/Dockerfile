@@ -1,4 +1,4 @@
-FROM python:3.13-slim-bookworm
+FROM python:3.15-slim-bookworm
 
 # Add the servers that your tests use. The container's user cannot install any, because it has no sudo.
 RUN apt-get update \

@@ -4,12 +4,9 @@ Messages put what differs first, so that it survives when pytest or a terminal t
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
 
 from cutheal.harness.checkers.operation import ABSENT, Operation, Outcome, Value
 from cutheal.output.excerpt import printable
-
-T = TypeVar("T")
 
 MAX_LISTED = 10
 """How many values or findings a message lists. The rest are counted."""
@@ -88,7 +85,7 @@ def one_line_summary(verdict: str, details: Sequence[str]) -> str:
     return f"{verdict}: {line}{others}"
 
 
-def explain_first(anomalies: Sequence[T], explain: Callable[[T], str]) -> list[str]:
+def explain_first[T](anomalies: Sequence[T], explain: Callable[[T], str]) -> list[str]:
     """Explain the first few anomalies, and add a line that counts the rest."""
     texts = [explain(anomaly) for anomaly in anomalies[:MAX_LISTED]]
     omitted = len(anomalies) - MAX_LISTED

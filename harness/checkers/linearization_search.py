@@ -41,7 +41,7 @@ class OrderStep:
 class _Path(NamedTuple):
     """A linearization as a linked list from the last step to the first, so that paths share prefixes."""
 
-    previous: "_Path | None"
+    previous: _Path | None
     operation: Operation
     state: State
 

@@ -142,7 +142,7 @@ class Operation:
         """
         return self.served_by or self.node
 
-    def ended_before(self, other: "Operation") -> bool:
+    def ended_before(self, other: Operation) -> bool:
         """Return whether this operation took effect before the other one was invoked.
 
         Example:

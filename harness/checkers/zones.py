@@ -34,20 +34,20 @@ class Zone:
     """The position before which the group cannot have finished taking effect."""
 
     @classmethod
-    def of(cls, operation: Operation | None) -> "Zone":
+    def of(cls, operation: Operation | None) -> Zone:
         """Return the zone of a single operation."""
         if operation is None:
             return cls(None, None, _BEFORE_ALL, _BEFORE_ALL)
         return cls(operation, operation, end_of(operation), operation.invoked)
 
-    def merge(self, other: "Zone") -> None:
+    def merge(self, other: Zone) -> None:
         """Add more operations to the group."""
         if other.first_return < self.first_return:
             self.returns_first, self.first_return = other.returns_first, other.first_return
         if other.last_invocation > self.last_invocation:
             self.invoked_last, self.last_invocation = other.invoked_last, other.last_invocation
 
-    def append(self, other: "Zone") -> None:
+    def append(self, other: Zone) -> None:
         """Add operations that must be linearized after all of the group, or raise ConflictError."""
         if other.first_return < self.last_invocation:
             raise ConflictError(self.invoked_last, other.returns_first)

@@ -88,7 +88,7 @@ def _run(argv: Sequence[str], *, is_own_process: bool) -> int:
         return ExitCode.USAGE_ERROR
     except KeyboardInterrupt:
         return ExitCode.INTERRUPTED
-    except (BrokenPipeError, DependencyTooOld):
+    except BrokenPipeError, DependencyTooOld:
         raise
     except Exception as failure:
         from cutheal.harness.cli.commands.command_session import exit_code_for  # noqa: PLC0415 - imports half of the harness
@@ -159,7 +159,7 @@ Print a completion script for your shell. To install it:
 
 
 def _add_completion(
-    commands: "argparse._SubParsersAction[argparse.ArgumentParser]", root_parser: argparse.ArgumentParser
+    commands: argparse._SubParsersAction[argparse.ArgumentParser], root_parser: argparse.ArgumentParser
 ) -> None:
     """Register `cutheal completion SHELL`."""
     parser = commands.add_parser(

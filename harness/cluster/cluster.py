@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from cutheal import lazy_types
 from cutheal.execution.clock import Pace, monotonic
@@ -44,8 +44,6 @@ from cutheal.harness.programs.protocol import View
 # ruff: noqa: PLC0415 - an optional part is imported when a test first uses it
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
-
-T = TypeVar("T")
 
 
 class Cluster(NodecoreClusterMembers):
@@ -103,7 +101,7 @@ class Cluster(NodecoreClusterMembers):
         return plan.template.program if plan.template else plan
 
     @cached_property
-    def nemesis(self) -> "lazy_types.NemesisFactory":
+    def nemesis(self) -> lazy_types.NemesisFactory:
         """Injects random faults during a block, as in `with cluster.nemesis(seed=7, for_s=60): ...`."""
         from cutheal.harness.cluster.nemesis.factory import NemesisFactory
 
@@ -171,12 +169,12 @@ class Cluster(NodecoreClusterMembers):
     def primary_delay_real_s(self, delay_real_s: float) -> None:
         self._only_system("primary_delay_real_s").primary_delay_real_s = delay_real_s
 
-    def _only_system(self, member: str) -> "lazy_types.RunningSystem":
+    def _only_system(self, member: str) -> lazy_types.RunningSystem:
         from cutheal.harness.cluster.systems.failover import only_system
 
         return self._running_system(only_system(self._deployment.plan, member))
 
-    def _running_system(self, part: Part) -> "lazy_types.RunningSystem":
+    def _running_system(self, part: Part) -> lazy_types.RunningSystem:
         from cutheal.harness.cluster.systems.running_system import RunningSystem
 
         return RunningSystem(self.parts, part, self.check)
@@ -381,7 +379,7 @@ class Cluster(NodecoreClusterMembers):
         within_real_s: float = 30,
         callers: int = 1,
         key: str | None = None,
-    ) -> "lazy_types.DrillResult":
+    ) -> lazy_types.DrillResult:
         """Call an operation before, during and after an event. Check that it recovers and loses no work.
 
         The system is formed again afterwards. In an asynchronous test, await the result.
@@ -430,7 +428,7 @@ class Cluster(NodecoreClusterMembers):
 
     def on_log(
         self, pattern: str | re.Pattern[str], *, node: Node | str | None = None, after: int = 0
-    ) -> "lazy_types.Trigger":
+    ) -> lazy_types.Trigger:
         """Return a trigger with which a fault starts as soon as a node logs a line.
 
         Only lines that are written after the fault is armed count. The node runs on for the few milliseconds
@@ -457,7 +455,7 @@ class Cluster(NodecoreClusterMembers):
         target: Endpoint | None = None,
         port: int | None = None,
         after: int = 0,
-    ) -> "lazy_types.Trigger":
+    ) -> lazy_types.Trigger:
         """Return a trigger with which a fault becomes active just before a message is delivered.
 
         The switch holds the message back until the fault is verified.
@@ -481,7 +479,7 @@ class Cluster(NodecoreClusterMembers):
 
         return Triggers(self.parts).on_message(source, target, CutScope(port, matching, times=1, after=after))
 
-    def lose_power(self, seed: int | None = None) -> "dict[str, lazy_types.LostPower]":
+    def lose_power(self, seed: int | None = None) -> dict[str, lazy_types.LostPower]:
         """Cut the power of all nodes at once, and return what each one lost. See `Node.lose_power`.
 
         This includes paused nodes. A node that was killed earlier loses what was still in the page cache.
@@ -498,7 +496,7 @@ class Cluster(NodecoreClusterMembers):
 
     def crash_points(
         self, *, power_loss: bool = False, budget_real_s: float | None = None, part: tuple[int, int] = (0, 1)
-    ) -> "lazy_types.CrashPoints":
+    ) -> lazy_types.CrashPoints:
         """Record what the nodes do to their disks during a block, and then restart them from its instants.
 
         Each turn of the loop kills all nodes, and starts them from the files that they had just before one
@@ -546,14 +544,14 @@ class Cluster(NodecoreClusterMembers):
     # ---- waits ----
 
     @overload
-    def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T: ...
+    def wait_until[T](self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T: ...
 
     @overload  # With a predicate, mypy cannot infer T from the union above.
-    def wait_until(  # type: ignore[overload-cannot-match]
+    def wait_until[T](  # type: ignore[overload-cannot-match]
         self, observe: Callable[[], Awaitable[T]], expected: Callable[[T], object], *, within_s: float
     ) -> T: ...
 
-    def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
+    def wait_until[T](self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
         """Call a function repeatedly until its result is the expected one, and return that result.
 
         If a node does not respond, or responds with an error, the wait continues. A call that is still
@@ -578,14 +576,14 @@ class Cluster(NodecoreClusterMembers):
         return self._waits.wait_until(observe, expected, within_s=within_s)
 
     @overload
-    async def until(
+    async def until[T](
         self, observe: Callable[[], Awaitable[T]], expected: Expected[T], *, within_s: float
     ) -> T: ...
 
     @overload
-    async def until(self, observe: Callable[[], T], expected: Expected[T], *, within_s: float) -> T: ...
+    async def until[T](self, observe: Callable[[], T], expected: Expected[T], *, within_s: float) -> T: ...
 
-    async def until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
+    async def until[T](self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
         """Like `wait_until`, for asynchronous tests. The test's event loop keeps running the coroutines.
 
         Example:
@@ -787,7 +785,7 @@ class Cluster(NodecoreClusterMembers):
         """
         return self._waits.expect_crash(self._deployment.node(node), within_s=within_s, optional=optional)
 
-    def wait(
+    def wait[T](
         self,
         name: str,
         observe: Callable[[], T],
@@ -877,9 +875,9 @@ class Cluster(NodecoreClusterMembers):
     def check(  # noqa: PLR0913 - all but one are optional
         self,
         model: str,
-        store: "lazy_types.Store | None" = None,
+        store: lazy_types.Store | None = None,
         *,
-        plan: "lazy_types.WorkloadPlan | None" = None,
+        plan: lazy_types.WorkloadPlan | None = None,
         nodes: Sequence[Node | str] = (),
         connect: Callable[[NodePlan], Any] | None = None,
         within_s: float = 60,
@@ -888,7 +886,7 @@ class Cluster(NodecoreClusterMembers):
         durable: bool | None = None,
         replicas: Sequence[Node | str] = (),
         **functions: Callable[..., Any],
-    ) -> "lazy_types.CheckedWorkload":
+    ) -> lazy_types.CheckedWorkload:
         """Run concurrent clients for the duration of a `with` block, then check their history.
 
         When the block ends, every key is read once more, from the first node that responds. For the models
@@ -932,8 +930,8 @@ class Cluster(NodecoreClusterMembers):
 
     def check_replication(  # noqa: PLR0913 - all but one are optional
         self,
-        scenario: "str | Callable[[lazy_types.ScenarioRun], object]",
-        store: "lazy_types.Store | None" = None,
+        scenario: str | Callable[[lazy_types.ScenarioRun], object],
+        store: lazy_types.Store | None = None,
         *,
         conflicts: str | None = None,
         durable: bool | None = None,
@@ -948,7 +946,7 @@ class Cluster(NodecoreClusterMembers):
         budget_real_s: float | None = None,
         part: tuple[int, int] = (0, 1),
         **functions: Callable[..., Any],
-    ) -> "lazy_types.ReplicationResult":
+    ) -> lazy_types.ReplicationResult:
         """Write and delete keys during a fault, and check that all nodes end with the same, correct data.
 
         The nodes then have to keep agreeing, take further writes, survive a restart, and take writes again.
@@ -1018,7 +1016,7 @@ class Cluster(NodecoreClusterMembers):
         with skimming_logs():
             return preparation.check_replication(self.parts, plan)
 
-    def record(self) -> "lazy_types.Recording":
+    def record(self) -> lazy_types.Recording:
         """Record a history of client operations, faults and downtimes for the duration of a `with` block.
 
         The file is written next to the nodes' logs. Give `recording.writer` to a workload or to your client.
@@ -1040,7 +1038,7 @@ class Cluster(NodecoreClusterMembers):
         """
         return take_snapshot(self._deployment, in_full=True)
 
-    def capture(self, path: "str | Path") -> int:
+    def capture(self, path: str | Path) -> int:
         """Write the most recent packets between hosts to a pcapng file, and return their number.
 
         The bundle of a failed test already contains such a file, `packets.pcapng`.
@@ -1053,7 +1051,7 @@ class Cluster(NodecoreClusterMembers):
         """
         return require_switch(self.links, "cluster.capture()").capture(Path(path))
 
-    def messages(self, since_ns: int = 0) -> tuple["lazy_types.CapturedMessage", ...]:
+    def messages(self, since_ns: int = 0) -> tuple[lazy_types.CapturedMessage, ...]:
         """Return the most recent messages that were captured between nodes.
 
         Example:
@@ -1064,7 +1062,7 @@ class Cluster(NodecoreClusterMembers):
         return self.links.messages(since_ns)
 
     @property
-    def toxiproxy(self) -> "lazy_types.Toxiproxy":
+    def toxiproxy(self) -> lazy_types.Toxiproxy:
         """A toxiproxy-python client for the proxy backend.
 
         The next verification detects what you change on the cluster's own proxies. A cluster whose client was

@@ -107,7 +107,7 @@ class ClusterFaults:
         expanded = map(self._deployment.with_systems_expanded, listed)
         return tuple(tuple(map(self._deployment.name_of, side)) for side in expanded)
 
-    def lose_power(self, seed: int | None = None) -> "dict[str, LostPower]":
+    def lose_power(self, seed: int | None = None) -> dict[str, LostPower]:
         """Cut the power of all nodes at once, and return what each one lost."""
         # Each step covers all nodes before the next begins, so that none runs on while another is killed.
         for node in self._deployment.nodes:

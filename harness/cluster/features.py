@@ -1,7 +1,7 @@
 """The state that a feature keeps while one test has a cluster, and its steps at the end of that test."""
 
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 from cutheal.outcomes.verdicts import Observation
 
@@ -28,16 +28,13 @@ class Feature:
         return ()
 
 
-F = TypeVar("F", bound=Feature)
-
-
 class Features:
     """The features that a test has used, in that order. `features[Drills]` creates one on first use."""
 
     def __init__(self, *present: Feature) -> None:
         self._by_type = {type(feature): feature for feature in present}
 
-    def __getitem__(self, kind: type[F]) -> F:
+    def __getitem__[F: Feature](self, kind: type[F]) -> F:
         return cast("F", self._by_type.setdefault(kind, kind()))
 
     def __iter__(self) -> Iterator[Feature]:

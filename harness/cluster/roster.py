@@ -4,7 +4,7 @@ Waits and snapshots need only this much. `Deployment` extends it with starting a
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from cutheal.execution.clock import Pace
 from cutheal.harness.cluster.leaders.role_logs import RoleLogs
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-T = TypeVar("T")
 
 Endpoint = EndpointOrName
 """Anything that a cut can target: a node, a client, a health-checked server, a host, or its name."""
@@ -134,7 +133,7 @@ class Roster:
             raise ValueError(f"{endpoint} is not in this cluster; there are {known}")
         return endpoint.name
 
-    def with_systems_expanded(self, endpoints: Iterable[T]) -> list[T | str]:
+    def with_systems_expanded[T](self, endpoints: Iterable[T]) -> list[T | str]:
         """Return the endpoints, with the names of a system's nodes in place of its key."""
         expanded: list[T | str] = []
         for endpoint in endpoints:

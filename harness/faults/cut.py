@@ -136,21 +136,21 @@ class Cut:
     amounts: tuple[int, ...] = ()
     port: int | None = None
 
-    BLACKHOLE: ClassVar["Cut"]
+    BLACKHOLE: ClassVar[Cut]
     """Silently discards messages. This is the default."""
-    HOLD: ClassVar["Cut"]
+    HOLD: ClassVar[Cut]
     """Holds messages back, and delivers them when the cut is healed."""
-    REFUSE: ClassVar["Cut"]
+    REFUSE: ClassVar[Cut]
     """Closes open connections and refuses new ones."""
-    LOSE_REQUESTS: ClassVar["Cut"]
+    LOSE_REQUESTS: ClassVar[Cut]
     """Discards what the source sends on the connections that it opens."""
-    LOSE_REPLIES: ClassVar["Cut"]
+    LOSE_REPLIES: ClassVar[Cut]
     """Delivers the source's requests, and discards the responses."""
-    RESET: ClassVar["Cut"]
+    RESET: ClassVar[Cut]
     """Ends open connections, and resets a new one when it sends data."""
-    DROP: ClassVar["Cut"]
+    DROP: ClassVar[Cut]
     """Drops packets as a firewall does, so that attempts to connect time out too."""
-    HALF_OPEN: ClassVar["Cut"]
+    HALF_OPEN: ClassVar[Cut]
     """Permanently silences the connections that are open now, and lets new ones through."""
 
     def __post_init__(self) -> None:
@@ -257,7 +257,7 @@ class Cut:
         return self.kind in _DISCARDING_KINDS
 
     @classmethod
-    def parse(cls, text: "str | Self") -> Self:
+    def parse(cls, text: str | Self) -> Self:
         """Parse the text form of a cut. A `Cut` is returned as it is.
 
         Example:

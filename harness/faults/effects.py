@@ -43,9 +43,9 @@ class Effect(Struct, frozen=True):
     stream: Stream | None = None
     amounts: tuple[int, ...] = ()
 
-    REFUSED: ClassVar["Effect"]
-    REQUESTS_LOST: ClassVar["Effect"]
-    REPLIES_LOST: ClassVar["Effect"]
+    REFUSED: ClassVar[Effect]
+    REQUESTS_LOST: ClassVar[Effect]
+    REPLIES_LOST: ClassVar[Effect]
 
     def __str__(self) -> str:
         if self.stream is None:

@@ -78,7 +78,7 @@ class FaultFacts(Struct, frozen=True, omit_defaults=True):
         """The names of all endpoints that the fault names, on whichever side."""
         return (*self.nodes, *(name for side in self.sides for name in side))
 
-    def renamed(self, rename: Callable[[str], str]) -> "FaultFacts":
+    def renamed(self, rename: Callable[[str], str]) -> FaultFacts:
         """Return a copy in which `rename` is applied to the name of every endpoint."""
         sides = tuple(tuple(map(rename, side)) for side in self.sides)
         return structs.replace(self, nodes=tuple(map(rename, self.nodes)), sides=sides)

@@ -72,7 +72,7 @@ class Fault(ClusterCommand, frozen=True, kw_only=True):
         """Return the nodes whose processes or disks it acts on, given all nodes."""
         return ()
 
-    def conflicts_with(self, other: "Fault", nodes: Sequence[str]) -> bool:
+    def conflicts_with(self, other: Fault, nodes: Sequence[str]) -> bool:
         """Return whether two faults cannot be active together, given all nodes."""
         is_exclusive = type(self) is type(other) or (self.needs_process and other.needs_process)
         return is_exclusive and not set(self.affected_nodes(nodes)).isdisjoint(other.affected_nodes(nodes))

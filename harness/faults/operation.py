@@ -7,7 +7,7 @@ docstring is its help text. Tags and field names must not change.
 
 from collections.abc import Mapping
 from operator import attrgetter
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from msgspec import Struct, structs
 
@@ -87,9 +87,6 @@ class ClusterCommand(
             KillNode(node="leader").with_targets({"leader": ("s2",)})  # kill s2
         """
         return self
-
-
-Command = TypeVar("Command", bound=ClusterCommand)
 
 
 class NodeCommand(ClusterCommand, frozen=True, kw_only=True):

@@ -29,7 +29,7 @@ class ClockSkew(Struct, frozen=True):
     speed: float = 1.0
 
     @classmethod
-    def parse(cls, text: str) -> "ClockSkew":
+    def parse(cls, text: str) -> ClockSkew:
         """Parse a skew such as "+30s". Raise ValueError if it is malformed or would change nothing."""
         match = _SKEW_SYNTAX.fullmatch(str(text))
         offset, unit, rate = match.groups() if match else (None, None, None)

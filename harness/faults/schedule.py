@@ -7,7 +7,7 @@ fault names known nodes or roles and a valid kind of cut, and every fault ends.
 import json
 from collections.abc import Collection, Iterable, Sequence
 from random import Random
-from typing import Self, TypeVar
+from typing import Self
 
 import msgspec
 
@@ -55,7 +55,6 @@ __all__ = [
 
 Fault = AnyScheduledFault
 
-T = TypeVar("T")
 
 VERSION = 1
 
@@ -251,7 +250,7 @@ def check_length(schedule: Schedule) -> None:
             raise ValueError(f"expected {name} from 0 to {FOR_MAX_S} scaled seconds, got {value_s:g}")
 
 
-def from_json(text: str | bytes, expected_type: type[T]) -> T:
+def from_json[T](text: str | bytes, expected_type: type[T]) -> T:
     """Decode JSON that people edit by hand, as in `from_json(text, Schedule)`.
 
     Raises:
@@ -263,12 +262,7 @@ def from_json(text: str | bytes, expected_type: type[T]) -> T:
         problem = error
     if not isinstance(problem, msgspec.ValidationError):
         json.loads(text)  # msgspec reports a byte offset. This raises the same error with a line number.
-    raise as_value_error(problem)
-
-
-def as_value_error(error: Exception) -> ValueError:
-    """Return one of msgspec's errors as a `ValueError`, which it is by itself only since msgspec 0.21."""
-    return error if isinstance(error, ValueError) else ValueError(str(error))
+    raise problem
 
 
 def _check_duration(name: str, value: object, *, minimum_s: float) -> None:

@@ -68,11 +68,11 @@ class ScheduledFault(
         """The time at which the fault ends. It is rounded, so that 0.1 + 0.2 gives 0.3."""
         return round(self.at_s + self.for_s, 6)
 
-    def with_fault(self, fault: Fault) -> "ScheduledFault":
+    def with_fault(self, fault: Fault) -> ScheduledFault:
         """Return another fault with the same times. Raises ValueError if it is invalid."""
         return scheduled(fault, at_s=self.at_s, for_s=self.for_s)
 
-    def with_targets(self, assignment: Assignment) -> "ScheduledFault":
+    def with_targets(self, assignment: Assignment) -> ScheduledFault:
         """Return a copy with other targets. Raises ValueError if that is invalid."""
         return self.with_fault(self.fault.with_targets(assignment))
 

@@ -32,7 +32,7 @@ class SweepFault(StrEnum):
         return f'"{name}", reset=True' if has_reset else f'"{name}"'
 
     @classmethod
-    def parse(cls, name: object, *, reset: bool) -> "SweepFault":
+    def parse(cls, name: object, *, reset: bool) -> SweepFault:
         """Return the fault that a mark names. Raises ValueError."""
         spellings = {_SPELLINGS.get(fault, (fault.value, False)): fault for fault in cls}
         spellings["lose_requests", True] = cls.LOSE_REQUEST  # On a link, this is the same as "reset".

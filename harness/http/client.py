@@ -214,7 +214,7 @@ class HttpClient:
         note_response(method, path, response.status, response.headers)
         return response
 
-    def get(self, path: str, **parameters: Any) -> "lazy_types.Response":
+    def get(self, path: str, **parameters: Any) -> lazy_types.Response:
         """Send a GET request. See `HttpClient` for the keywords, and `call` for the errors.
 
         Example:
@@ -222,7 +222,7 @@ class HttpClient:
         """
         return self._call_with_keywords("GET", path, parameters)
 
-    def put(self, path: str, body: str | bytes = b"", **parameters: Any) -> "lazy_types.Response":
+    def put(self, path: str, body: str | bytes = b"", **parameters: Any) -> lazy_types.Response:
         """Send a PUT request with `body`, `data=` or `json=`. See `HttpClient` for the other keywords.
 
         Example:
@@ -230,7 +230,7 @@ class HttpClient:
         """
         return self._call_with_keywords("PUT", path, parameters, body, parameters.pop("data", None))
 
-    def post(self, path: str, body: str | bytes = b"", **parameters: Any) -> "lazy_types.Response":
+    def post(self, path: str, body: str | bytes = b"", **parameters: Any) -> lazy_types.Response:
         """Send a POST request with `body`, `data=` or `json=`. See `HttpClient` for the other keywords.
 
         Example:
@@ -238,7 +238,7 @@ class HttpClient:
         """
         return self._call_with_keywords("POST", path, parameters, body, parameters.pop("data", None))
 
-    def delete(self, path: str, **parameters: Any) -> "lazy_types.Response":
+    def delete(self, path: str, **parameters: Any) -> lazy_types.Response:
         """Send a DELETE request. See `HttpClient` for the keywords, and `call` for the errors.
 
         Example:
@@ -251,11 +251,11 @@ class HttpClient:
         method: str,
         path: str,
         parameters: dict[str, Any],
-        body: "str | bytes | Mapping[str, Any]" = b"",
+        body: str | bytes | Mapping[str, Any] = b"",
         headers: Mapping[str, str] | None = None,
         *,
         timeout_real_s: float | None = None,
-    ) -> "lazy_types.Response":
+    ) -> lazy_types.Response:
         """Send one request with query parameters, and return the response. Redirects are not followed.
 
         A mapping as `body` is sent as a form. `timeout_real_s` overrides the client's timeout this once,
@@ -331,7 +331,7 @@ class HttpClient:
 
     def _call_with_keywords(
         self, method: str, path: str, keywords: dict[str, Any], *bodies: Any
-    ) -> "lazy_types.Response":
+    ) -> lazy_types.Response:
         """Take the body, the headers and the timeout from the keywords, and send the rest as the query."""
         headers = _pop_option(keywords, "headers", Mapping) or {}
         timeout = _pop_option(keywords, "timeout", int | float)
@@ -348,7 +348,7 @@ class HttpClient:
         body = given[0] if given else b""
         return self.call(method, path, {**params, **keywords}, body, headers, timeout_real_s=timeout)
 
-    def _session(self) -> "lazy_types.Session":
+    def _session(self) -> lazy_types.Session:
         if self._requests_session is None:
             from requests import Session  # noqa: PLC0415
 
@@ -379,7 +379,7 @@ def _pop_option(keywords: dict[str, Any], name: str, kind: type | UnionType) -> 
     return None
 
 
-def _failed_to_connect(error: "lazy_types.RequestException") -> bool:
+def _failed_to_connect(error: lazy_types.RequestException) -> bool:
     """Return whether the request failed before there was a connection to send it over."""
     from requests import ConnectTimeout  # noqa: PLC0415
     from urllib3.exceptions import NewConnectionError  # noqa: PLC0415

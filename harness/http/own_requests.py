@@ -46,7 +46,7 @@ class OwnRequest:
     has_failed: bool = False
     count: int = 1
 
-    def repeats(self, earlier: "OwnRequest") -> bool:
+    def repeats(self, earlier: OwnRequest) -> bool:
         """Return whether this is the same request as an earlier one, and follows it closely."""
         is_same_line = (self.file, self.line) == (earlier.file, earlier.line)
         is_same_exchange = (self.request, self.response) == (earlier.request, earlier.response)

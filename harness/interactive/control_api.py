@@ -126,7 +126,7 @@ class _ControlHandler(BaseHTTPRequestHandler):
         except _HttpError as error:
             self.close_connection = True  # The request's body may not have been read.
             self._send_json(error.status, {"error": error.status.phrase, "said": str(error)})
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             self.close_connection = True  # The client has disconnected.
 
     def _authorized_route(self, routes: _Routes) -> str:

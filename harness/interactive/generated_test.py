@@ -60,7 +60,7 @@ class GeneratedTest:
 
     def file_source(self, pauses_s: Sequence[float], expected: Sequence[NodeResponse]) -> str:
         """Return the whole test file, which asserts these responses."""
-        assertions = map(assertion_source, self._requests, self._request_expressions, expected)
+        assertions = map(assertion_source, self._requests, self._request_expressions, expected, strict=False)
         function = self._function_source(pauses_s, assertions)
         docstring = f'"""Recorded from an interactive session of `{self._setup.command_line}`."""'
         header = "\n\n".join([docstring, *self._import_blocks(function)])

@@ -132,7 +132,7 @@ def _http_expression(request: AskNode, timeout: ast.expr) -> ast.expr:
     if request.body:
         keywords["data"] = parse_expression(repr(request.body))
     address = _node_attribute(request.node, "address")
-    url = _f_string([ast.Constant("http://"), address, ast.Constant(request.path)])
+    url = ast.JoinedStr([ast.Constant("http://"), address, ast.Constant(request.path)])
     return _call(f"requests.{request.method.lower()}", url, **keywords, timeout=timeout)
 
 
@@ -145,17 +145,7 @@ def _fill_placeholders(argument: str, node: str) -> ast.expr:
     for index, piece in enumerate(pieces):
         is_placeholder = index % 2 == 1  # `split` alternates between literal text and the captured name.
         parts.append(_node_attribute(node, piece) if is_placeholder else ast.Constant(piece))
-    return _f_string(parts)
-
-
-def _f_string(parts: list[ast.expr]) -> ast.expr:
-    """Return an f-string of these parts, or an equivalent call of `str.join`."""
-    literal_text = "".join(str(part.value) for part in parts if isinstance(part, ast.Constant))
-    if "'''" not in literal_text or '"""' not in literal_text:
-        return ast.JoinedStr(parts)
-    # Python 3.11 has no delimiter left for an f-string that contains both kinds of triple quotes.
-    strings = [part if isinstance(part, ast.Constant) else ast.JoinedStr([part]) for part in parts]
-    return _call("''.join", ast.List([*strings], ast.Load()))
+    return ast.JoinedStr(parts)
 
 
 def _node_attribute(node: str, attribute: str) -> ast.expr:

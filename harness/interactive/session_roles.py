@@ -6,7 +6,7 @@ from contextlib import suppress
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
 from cutheal.harness.cluster.leaders.roles import CommandRoles
-from cutheal.harness.faults.operation import Command
+from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, Assignment, roles_of
 from cutheal.harness.programs.protocol import Unsupported
 
@@ -24,7 +24,7 @@ class SessionRoles:
         """Whether a program has `leader=`, in which case its logs may not mention roles at all."""
         return self._finder.is_declared
 
-    def resolve(self, command: Command) -> tuple[Command, Assignment]:
+    def resolve[Command: ClusterCommand](self, command: Command) -> tuple[Command, Assignment]:
         """Return a command with node names in place of its roles, and the nodes that each role stood for."""
         if {LEADER, FOLLOWER} & set(roles_of(command, self._cluster.names)):
             self._require_elections()

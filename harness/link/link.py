@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import PurePosixPath
-from typing import TypeVar, overload
+from typing import overload
 
 from cutheal.execution.clock import monotonic
 from cutheal.execution.coroutines import wait_in_thread
@@ -22,8 +22,6 @@ from cutheal.harness.network.proxies.verification.matrix import Matrix
 from cutheal.output.excerpt import excerpt, wrap_long_lines
 
 __tracebackhide__ = True  # an error is shown at the test's own line; --full-trace shows these frames too
-
-T = TypeVar("T")
 
 
 class ServerLink:
@@ -200,14 +198,14 @@ class ServerLink:
         self._injector.heal_all()
 
     @overload
-    def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_real_s: float) -> T: ...
+    def wait_until[T](self, observe: Observe[T], expected: Expected[T], *, within_real_s: float) -> T: ...
 
     @overload  # with a predicate, mypy cannot infer T from the union above
-    def wait_until(  # type: ignore[overload-cannot-match]
+    def wait_until[T](  # type: ignore[overload-cannot-match]
         self, observe: Callable[[], Awaitable[T]], expected: Callable[[T], object], *, within_real_s: float
     ) -> T: ...
 
-    def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_real_s: float) -> T:
+    def wait_until[T](self, observe: Observe[T], expected: Expected[T], *, within_real_s: float) -> T:
         """Call `observe` until its result equals or satisfies `expected`, and return that result.
 
         Example:
@@ -234,14 +232,16 @@ class ServerLink:
             ) from None
 
     @overload
-    async def until(
+    async def until[T](
         self, observe: Callable[[], Awaitable[T]], expected: Expected[T], *, within_real_s: float
     ) -> T: ...
 
     @overload
-    async def until(self, observe: Callable[[], T], expected: Expected[T], *, within_real_s: float) -> T: ...
+    async def until[T](
+        self, observe: Callable[[], T], expected: Expected[T], *, within_real_s: float
+    ) -> T: ...
 
-    async def until(self, observe: Observe[T], expected: Expected[T], *, within_real_s: float) -> T:
+    async def until[T](self, observe: Observe[T], expected: Expected[T], *, within_real_s: float) -> T:
         """Wait as `wait_until` does, without blocking the event loop of an asynchronous test.
 
         Example:

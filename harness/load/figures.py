@@ -49,7 +49,7 @@ def require_charts() -> None:
         raise ChartsUnavailable(f"charts need matplotlib ({error}): {INSTALL_COMMAND}") from None
 
 
-def new_figure(title: str, rows: int = 1) -> "tuple[Figure, list[Axes]]":
+def new_figure(title: str, rows: int = 1) -> tuple[Figure, list[Axes]]:
     """Return a figure and its axes, which are stacked vertically."""
     require_charts()
     from matplotlib.figure import Figure
@@ -63,7 +63,7 @@ def new_figure(title: str, rows: int = 1) -> "tuple[Figure, list[Axes]]":
     return figure, list(all_axes)
 
 
-def use_log_scale(axes: "Axes") -> None:
+def use_log_scale(axes: Axes) -> None:
     """Make the vertical axis logarithmic, with labels such as 20 instead of 2 x 10^1."""
     from matplotlib.ticker import LogLocator, NullFormatter, StrMethodFormatter
 
@@ -73,7 +73,7 @@ def use_log_scale(axes: "Axes") -> None:
     axes.yaxis.set_minor_formatter(NullFormatter())
 
 
-def add_bands(axes: "Axes", bands: Iterable[tuple[str, float, float]], *, in_legend: bool = True) -> None:
+def add_bands(axes: Axes, bands: Iterable[tuple[str, float, float]], *, in_legend: bool = True) -> None:
     """Shade intervals of the horizontal axis, given as (label, start, end). Equal labels share a color."""
     colors: dict[str, str] = {}
     for label, start, end in bands:
@@ -82,7 +82,7 @@ def add_bands(axes: "Axes", bands: Iterable[tuple[str, float, float]], *, in_leg
         axes.axvspan(start, end, color=color, alpha=0.18, lw=0, zorder=0, label=legend_label)
 
 
-def save_figure(figure: "Figure", directory: Path, name: str) -> tuple[Path, Path]:
+def save_figure(figure: Figure, directory: Path, name: str) -> tuple[Path, Path]:
     """Write NAME.png and NAME.svg, create the directory if necessary, and return both paths."""
     from matplotlib import rc_context
 
@@ -96,7 +96,7 @@ def save_figure(figure: "Figure", directory: Path, name: str) -> tuple[Path, Pat
     return png, svg
 
 
-def _render_text_literally(figure: "Figure") -> None:
+def _render_text_literally(figure: Figure) -> None:
     """Keep `$` from starting a formula, and add fallback fonts for text that is not ASCII."""
     from matplotlib.text import Text
 

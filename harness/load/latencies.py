@@ -34,7 +34,7 @@ class Latencies:
             self.record(latency_us)
 
     @classmethod
-    def merged(cls, encoded: Iterable[str]) -> "Latencies":
+    def merged(cls, encoded: Iterable[str]) -> Latencies:
         """Return the sum of histograms that were serialized with `encoded`."""
         total = cls()
         for text in encoded:

@@ -30,7 +30,7 @@ def render_charts(result: LoadResult, directory: Path) -> list[Path]:
     return [*timeline, *percentiles]
 
 
-def _timeline_figure(result: LoadResult) -> "Figure":
+def _timeline_figure(result: LoadResult) -> Figure:
     speed = result.speed
     figure, (latency, throughput) = new_figure(_title(result), rows=2)
     _plot_latency(latency, result.over_time, speed)
@@ -46,7 +46,7 @@ def _timeline_figure(result: LoadResult) -> "Figure":
     return figure
 
 
-def _plot_latency(axes: "Axes", over_time: Sequence[TimeBucket], speed: float) -> None:
+def _plot_latency(axes: Axes, over_time: Sequence[TimeBucket], speed: float) -> None:
     buckets = [bucket for bucket in over_time if bucket.done]
     midpoints_s = [(bucket.at_real_s + BUCKET_REAL_S / 2) * speed for bucket in buckets]
     axes.plot(midpoints_s, [bucket.max_ms for bucket in buckets], ".", color="0.6", ms=4, label="max")
@@ -59,7 +59,7 @@ def _plot_latency(axes: "Axes", over_time: Sequence[TimeBucket], speed: float) -
         use_log_scale(axes)
 
 
-def _plot_stalls(axes: "Axes", stalls: Sequence[StallSample], speed: float) -> None:
+def _plot_stalls(axes: Axes, stalls: Sequence[StallSample], speed: float) -> None:
     """Plot the longest stall of each sample. Latencies below it may be the machine's, not the system's."""
     stalls = [stall for stall in stalls if stall.worst_ms]
     if stalls:
@@ -73,7 +73,7 @@ def _plot_stalls(axes: "Axes", stalls: Sequence[StallSample], speed: float) -> N
         )
 
 
-def _plot_throughput(axes: "Axes", result: LoadResult) -> None:
+def _plot_throughput(axes: Axes, result: LoadResult) -> None:
     bucket_s = BUCKET_REAL_S * result.speed
     starts_s = [bucket.at_real_s * result.speed for bucket in result.over_time]
     done = [bucket.done / bucket_s for bucket in result.over_time]
@@ -87,7 +87,7 @@ def _plot_throughput(axes: "Axes", result: LoadResult) -> None:
     axes.set_ylim(bottom=0)
 
 
-def _percentile_figure(result: LoadResult) -> "Figure":
+def _percentile_figure(result: LoadResult) -> Figure:
     """Plot as HdrHistogram does: x is 1 / (1 - percentile), so every further nine gets the same width."""
     figure, (axes,) = new_figure(_title(result))
     axes.set_xscale("log")
@@ -111,7 +111,7 @@ def _percentile_figure(result: LoadResult) -> "Figure":
     return figure
 
 
-def _plot_percentiles(axes: "Axes", latencies: Latencies, label: str, style: str) -> None:
+def _plot_percentiles(axes: Axes, latencies: Latencies, label: str, style: str) -> None:
     all_xs = (10 ** (point / _POINTS_PER_NINE) for point in range(_NINES_MAX * _POINTS_PER_NINE + 1))
     xs = [x for x in all_xs if x <= _highest_x(latencies.count)]
     latencies_ms = latencies.all_ms([_percentile_at(x) for x in xs])

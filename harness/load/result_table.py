@@ -21,7 +21,7 @@ def format_table(results: Sequence[LoadResult]) -> list[str]:
     """Return a table with a row for each load, followed by the errors and faults of each."""
     rows = [_HEADINGS, *(_row(number, result) for number, result in enumerate(results, 1))]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ["  ".join(map(str.rjust, row, widths)) for row in rows]
+    lines = ["  ".join(map(str.rjust, row, widths, strict=False)) for row in rows]
     lines[0] += "   (ms since the scheduled time)"
     for number, result in enumerate(results, 1):
         lines.append(_title(number, result))

@@ -7,7 +7,6 @@ then marked as complete.
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster import Cluster
@@ -23,7 +22,6 @@ from cutheal.outcomes.errors import CuthealError
 
 __tracebackhide__ = True  # an error is shown at the test's own line; --full-trace shows these frames too
 
-T = TypeVar("T")
 
 START_DELAY_S = 0.02
 """The load starts this long after it is scheduled, so that every thread is ready."""
@@ -221,7 +219,7 @@ class RunningLoad:
 
         wait_for(f"the other workers to {action}", outstanding, lambda names: not names, timeout_s)
 
-    def _wait(self, observe: Callable[[], T], accept: Callable[[T], bool], within_s: float) -> None:
+    def _wait[T](self, observe: Callable[[], T], accept: Callable[[T], bool], within_s: float) -> None:
         def observe_unless_failed() -> T:
             self._raise_test_error()
             return observe()

@@ -5,11 +5,8 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
 
 from cutheal.harness.machine.event_loop import READ, EventLoop
-
-T = TypeVar("T")
 
 
 class LoopThread(EventLoop):
@@ -28,7 +25,7 @@ class LoopThread(EventLoop):
         self._posted.append(function)
         os.write(self._wakeup_fd, b"x")
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Like `post`, but wait for the function's result or exception."""
         outcome = Future[T]()
 

@@ -56,7 +56,7 @@ class Network(Protocol):
         """The name of this network in reports."""
 
     @property
-    def time(self) -> "ClusterTime | None":
+    def time(self) -> ClusterTime | None:
         """The nodes' shared clock, if this network supports time dilation."""
 
     @property
@@ -123,7 +123,7 @@ class Network(Protocol):
         When this returns, the forwarded ports match the result.
         """
 
-    def require_hosts(self, call: str) -> "Hosts":
+    def require_hosts(self, call: str) -> Hosts:
         """Return the network namespaces. Outside namespace mode, raise Unsupported and name the call."""
 
     def forwarder_of(self, node: str, call: str) -> Forwarder:

@@ -26,7 +26,7 @@ def require_proxies(network: Network, call: str) -> LinkNetwork:
     )
 
 
-def require_switch(network: Network, feature: str) -> "NamespaceNetwork":
+def require_switch(network: Network, feature: str) -> NamespaceNetwork:
     """Return the network if it can look into packets. Otherwise raise Unsupported with the remedy."""
     network.require_hosts(feature)
     return cast("NamespaceNetwork", network)

@@ -55,7 +55,7 @@ class Instance:
     def __str__(self) -> str:
         return f"{self.ip}:{self.port}" + ("" if self.healthy else " unhealthy")
 
-    def exactly(self) -> "Instance":
+    def exactly(self) -> Instance:
         """Return a copy that is equal only to instances with the same health, weight, `enabled` and metadata.
 
         The order of the metadata does not matter. The three timeouts are not compared, and neither is the

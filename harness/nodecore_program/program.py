@@ -74,7 +74,7 @@ class Nodecore:
         settings: Mapping[str, Any],
         python: str | None = None,
         version: str | None = None,
-    ) -> "Nodecore":
+    ) -> Nodecore:
         """Return the program of a node that runs Raft, and has its own network namespace.
 
         Example:

@@ -33,7 +33,7 @@ class RaftHandshakeProbe(ProbeProtocol):
         return struct.pack("<I", len(encrypted)) + encrypted
 
     @cached_property
-    def _fernet(self) -> "Fernet":
+    def _fernet(self) -> Fernet:
         from cryptography.fernet import Fernet  # noqa: PLC0415 - takes 65 ms, and only Raft needs it
 
         return Fernet(self._secret)

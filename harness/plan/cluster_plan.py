@@ -87,11 +87,11 @@ class ClusterPlan:
 
     # ---- changes of membership ----
 
-    def with_node(self, spec: NodeSpec) -> "ClusterPlan":
+    def with_node(self, spec: NodeSpec) -> ClusterPlan:
         """Return the plan with a further node. `growth.py` says whether that is possible."""
         return replace(self, nodes=_regrouped({**self.nodes, spec.name: spec}))
 
-    def without_node(self, name: str) -> "ClusterPlan":
+    def without_node(self, name: str) -> ClusterPlan:
         """Return the plan without one of its nodes."""
         remaining = {spec.name: spec for spec in self.specs if spec.name != name}
         return replace(self, nodes=_regrouped(remaining), former={**self.former, name: self.nodes[name]})

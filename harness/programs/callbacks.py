@@ -35,7 +35,7 @@ class Callback(SyncWrapper):
         """Call the function, and wait for its result."""
         try:
             return SyncWrapper.__call__(self, *arguments)
-        except (CuthealError, OSError):  # The function has understood its argument, and a request has failed.
+        except CuthealError, OSError:  # The function has understood its argument, and a request has failed.
             raise
         except Exception as error:
             types = ", ".join(type(argument).__name__ for argument in arguments)

@@ -8,6 +8,7 @@ import importlib.util
 import inspect
 import json
 import sys
+from annotationlib import Format
 from collections.abc import Callable
 from importlib.machinery import ModuleSpec
 from pathlib import Path
@@ -48,7 +49,7 @@ class Code(msgspec.Struct, frozen=True):
         return json.dumps(msgspec.structs.asdict(self))
 
     @classmethod
-    def from_json(cls, text: str) -> "Code":
+    def from_json(cls, text: str) -> Code:
         """Deserialize the result of `to_json`."""
         return msgspec.convert(json.loads(text), cls)
 
@@ -72,8 +73,10 @@ def code_of(target: Callable[..., Any] | str) -> Code:
 def is_application(target: Any) -> bool:
     """Return whether something needs the two arguments of a WSGI application, or the three of an ASGI one."""
     try:
-        parameters = inspect.signature(target, follow_wrapped=False).parameters.values()
-    except (TypeError, ValueError):
+        parameters = inspect.signature(
+            target, follow_wrapped=False, annotation_format=Format.FORWARDREF
+        ).parameters.values()
+    except TypeError, ValueError:
         return False
     required = [p.name for p in parameters if p.default is p.empty and p.kind <= p.POSITIONAL_OR_KEYWORD]
     # A function with other names for them is more likely a factory with too many parameters.
@@ -140,7 +143,7 @@ def _is_preferred(found: ModuleSpec, code: Code) -> bool:
 def _find_spec(module: str) -> ModuleSpec | None:
     try:
         return importlib.util.find_spec(module)
-    except (ModuleNotFoundError, ValueError):  # the parent package is missing, or the module is `__main__`
+    except ModuleNotFoundError, ValueError:  # the parent package is missing, or the module is `__main__`
         return None
 
 

@@ -95,7 +95,7 @@ class ContainerReport(msgspec.Struct, frozen=True):
         write_atomically(Path(path), msgspec.json.encode(self).decode())
 
     @classmethod
-    def read(cls, path: str | Path) -> "ContainerReport":
+    def read(cls, path: str | Path) -> ContainerReport:
         """Return the status in a file, or the initial status if the file does not exist yet."""
         try:
             return msgspec.json.decode(Path(path).read_bytes(), type=cls)

@@ -27,7 +27,7 @@ class Volume(NamedTuple):
     options: tuple[str, ...] = ()
 
     @classmethod
-    def parse(cls, specification: str) -> "Volume":
+    def parse(cls, specification: str) -> Volume:
         """Parse `TARGET`, `SOURCE:TARGET` or `SOURCE:TARGET:OPTIONS`."""
         source, _, rest = specification.partition(":")
         if not rest:

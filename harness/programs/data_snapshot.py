@@ -104,7 +104,7 @@ def snapshot_of(data: Mapping[Any, object]) -> DataSnapshot:
     pickler.fast = True  # Otherwise the pickle depends on which equal objects are identical.
     try:
         pickler.dump((keys, [data[key] for key in keys]))
-    except (pickle.PicklingError, ValueError, RecursionError):  # The last two mean a cycle.
+    except pickle.PicklingError, ValueError, RecursionError:  # The last two mean a cycle.
         return DataSnapshot(data)
     pickled = file.getvalue()
     return _IN_USE.setdefault(pickled, _PickledSnapshot(pickled, len(keys)))

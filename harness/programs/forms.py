@@ -421,6 +421,6 @@ def _find_executable(name: str) -> str:
     raise ProgramError(f"there is no executable {name!r} {searched}")
 
 
-def is_container(runs: object) -> "TypeGuard[Container]":
+def is_container(runs: object) -> TypeGuard[Container]:
     """Return whether this is a `Container`. Unlike `isinstance`, it does not import that optional part."""
     return getattr(type(runs), "_is_container", False)

@@ -179,6 +179,6 @@ class NodePlan:
         return json.dumps(asdict(self))
 
     @classmethod
-    def from_json(cls, text: str) -> "NodePlan":
+    def from_json(cls, text: str) -> NodePlan:
         """Deserialize the result of `to_json`."""
         return msgspec.convert(json.loads(text), cls, dec_hook=lambda address_type, text: address_type(text))

@@ -124,7 +124,7 @@ def fill(template: str, plan: NodePlan) -> str:
     for line in template.splitlines(keepends=True):
         try:
             lines.append(line.format_map(values))
-        except (KeyError, AttributeError, IndexError, ValueError, TypeError):
+        except KeyError, AttributeError, IndexError, ValueError, TypeError:
             links = " ".join(f"{{links[{name}]}}" for name in plan.links) or "no links"
             settings = " ".join(f"{{config[{key}]}}" for key in plan.config) or "no config"
             urls = "".join(f"{{url[{key}]}}, " for key in plan.urls if key)

@@ -26,7 +26,7 @@ def _not_ready(reason: str) -> View:
     return View(ready=False, lines=(f"not ready: {reason}",))
 
 
-def unmet(check: "ReadyCheck") -> View:
+def unmet(check: ReadyCheck) -> View:
     """Return the view of a node that fails a check, if there is no more to say."""
     return _not_ready(f"it still has {check.when}")
 
@@ -179,7 +179,7 @@ class PredicateCheck(ReadyCheck):
 class ContainerReady(ReadyCheck):
     """A node is ready when the supervisor of its container reports that it is up, or has completed."""
 
-    container: "Container"
+    container: Container
 
     @property
     def when(self) -> str:

@@ -69,7 +69,7 @@ class _Object(Struct, frozen=True):
         looks_equal = self.text == other.text
         try:
             is_equal = bool(self.value == other.value)
-        except (TypeError, ValueError, ArithmeticError, AttributeError, RecursionError):
+        except TypeError, ValueError, ArithmeticError, AttributeError, RecursionError:
             # A table compares cell by cell, and `==` never ends for an object with a cycle.
             return bool(self.value.equals(other.value)) if hasattr(self.value, "equals") else looks_equal
         if is_equal == looks_equal:
@@ -80,14 +80,14 @@ class _Object(Struct, frozen=True):
                 return True  # `__eq__` ignores an attribute on purpose, which the text shows.
             # `__eq__` may have taken 1 for True or met a NaN, or the text may leave something out.
             return comparable(ours) == comparable(theirs) if is_equal or ours else _is_nan(self.value)
-        except (ValueError, RecursionError):  # An attribute is an array, or leads back to the object.
+        except ValueError, RecursionError:  # An attribute is an array, or leads back to the object.
             return is_equal
 
     def __hash__(self) -> int:
         has_reliable_hash = type(self.value).__hash__ is not None and "nan" not in self.text.lower()
         try:
             return hash(self.value) if has_reliable_hash else 0
-        except (TypeError, RecursionError):  # A frozen dataclass may contain a list, or itself.
+        except TypeError, RecursionError:  # A frozen dataclass may contain a list, or itself.
             return 0
 
     def __str__(self) -> str:

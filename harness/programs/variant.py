@@ -23,7 +23,7 @@ class Election(NamedTuple):
         decide: Returns the leader's name, or None, given the result of `read_role` for each running node.
     """
 
-    read_role: Callable[["Observed"], Any]
+    read_role: Callable[[Observed], Any]
     decide: Callable[[Mapping[str, Any]], str | None]
 
 
@@ -48,7 +48,7 @@ class Variant:
     election: Election | None = None
     why_no_leader: str = ""
     why_no_reset: str = ""
-    system: Callable[[], "DistributedSystem"] | None = None
+    system: Callable[[], DistributedSystem] | None = None
     store: ReplicatedStore | None = None
     known_flaws: Mapping[str, str] = field(default_factory=dict)
 

@@ -16,7 +16,6 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from waitress import wasyncore
-from waitress.channel import HTTPChannel
 from waitress.server import create_server
 from waitress.task import ThreadedTaskDispatcher
 
@@ -55,7 +54,6 @@ def serve(application: WsgiApplication, host: str, port: int) -> int:
         clear_untrusted_proxy_headers=False,
         ident="cutheal",
     )
-    server.channel_class = _ClosableChannel
     _serve_probes_apart(server)
     terminating = threading.Event()
     signal.signal(signal.SIGTERM, lambda _signal, _frame: terminating.set())
@@ -105,17 +103,6 @@ def _is_busy(server: Any) -> bool:
 def _poll(socket_map: dict[int, Any], timeout_real_s: float) -> None:
     use_poll = max(socket_map) >= _FD_SETSIZE
     wasyncore.loop(timeout=timeout_real_s, use_poll=use_poll, map=socket_map, count=1)
-
-
-class _ClosableChannel(HTTPChannel):
-    """A connection that is closed even if the client has reset it before it was accepted, as faults do.
-
-    waitress before 3.0.1 marks it as disconnected, and then polls it in a busy loop (CVE-2024-49769).
-    """
-
-    def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs)
-        self.connected = True
 
 
 class ProbeMiddleware:

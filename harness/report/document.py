@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import accumulate
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -56,7 +56,6 @@ PACKETS_FILES = (f"{PRIVATE}/packets.pcapng", "packets.pcapng")
 
 Document = dict[str, Any]
 Row = list[Any]
-T = TypeVar("T")
 
 
 def build_document(path: Path, model: str | None = None, budget_real_s: float = BUDGET_REAL_S) -> Document:
@@ -138,7 +137,7 @@ def _omitted_logs(bundle: Bundle) -> list[str]:
     ]
 
 
-def _keep_last(items: Sequence[T], limit: int, noun: str, omitted: list[str]) -> Sequence[T]:
+def _keep_last[T](items: Sequence[T], limit: int, noun: str, omitted: list[str]) -> Sequence[T]:
     """Return the last `limit` items, and add a remark to `omitted` if there are more."""
     excess = len(items) - limit
     if excess <= 0:

@@ -171,7 +171,7 @@ def _parse(statement: str) -> ast.Module:
     """Parse a statement. The tree is empty if the text is only a fragment."""
     try:
         return ast.parse(statement)
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return ast.Module([], [])
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.faults.node_links import SAFE_NAME
@@ -16,7 +15,6 @@ from cutheal.harness.resolver.nodes import is_ready_made, resolve_node
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-T = TypeVar("T")
 
 Described = Mapping[str, Program | DistributedSystem]
 """What a test passes as `nodes=`. The name "" stands for a system that it passes as `program=`."""
@@ -68,7 +66,7 @@ def resolve_mapping(
     return nodes, problem
 
 
-def with_current_file(description: T) -> T:
+def with_current_file[T](description: T) -> T:
     """Return a copy of a ready-made system that has a `config_file`. The copy has read that file just now."""
     has_file = is_ready_made(description) and getattr(description, "config_file", None)
     return replace(description) if has_file else description  # type: ignore[type-var]

@@ -1,7 +1,6 @@
 """Generates smaller variants of a failure that needs a reused or accelerated cluster."""
 
 from collections.abc import Iterator
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -10,8 +9,6 @@ from cutheal.harness.cluster.reuse.age import EarlierRun, age_or_none
 from cutheal.harness.search.delta_debugging import candidate_subsets
 from cutheal.harness.search.schedule_shrinker import Schedules
 from cutheal.harness.search.shrink_oracle import Candidate
-
-Item = TypeVar("Item")
 
 
 def smaller_aged_runs(request: RunRequest) -> Iterator[Candidate[RunRequest]]:
@@ -59,5 +56,5 @@ def _without_faults(schedules: Schedules) -> Schedules:
     return tuple(replace(schedule, faults=()) for schedule in schedules)
 
 
-def _with_item(items: tuple[Item, ...], index: int, item: Item) -> tuple[Item, ...]:
+def _with_item[Item](items: tuple[Item, ...], index: int, item: Item) -> tuple[Item, ...]:
     return (*items[:index], item, *items[index + 1 :])

@@ -5,12 +5,9 @@ real cluster, so we offer only the finest and the coarsest splits, all at once, 
 """
 
 from collections.abc import Callable
-from typing import TypeVar
-
-Item = TypeVar("Item")
 
 
-def candidate_subsets(items: list[Item], priority: Callable[[Item], float]) -> list[list[Item]]:
+def candidate_subsets[Item](items: list[Item], priority: Callable[[Item], float]) -> list[list[Item]]:
     """Return distinct, non-empty proper subsets: single items by falling priority, halves, complements."""
     middle = len(items) // 2
     singles = [[item] for item in sorted(items, key=priority, reverse=True)]

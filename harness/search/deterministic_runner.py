@@ -67,7 +67,7 @@ def recorded_task(bundle: Path, case: ReplayCase) -> GuestTask | None:
     try:
         stored = json.decode(read_json_text(bundle / RECORDED_TASK_FILE))
         task, recorded_case = convert(ReplaySecrets(bundle).restore(stored), tuple[GuestTask, ReplayCase])
-    except (UnreadableFile, DecodeError):
+    except UnreadableFile, DecodeError:
         return None
     inputs = ("arguments", "blocks", "client_seed", "age")
     is_unchanged = all(getattr(recorded_case, name) == getattr(case, name) for name in inputs)

@@ -63,12 +63,12 @@ class FailureSignature:
         """The form in which every release stores a signature: `ErrorType: statement`."""
         return f"{self.error_type}{_KEY_SEPARATOR}{self.statement}"
 
-    def matches(self, other: "FailureSignature") -> bool:
+    def matches(self, other: FailureSignature) -> bool:
         """Return whether two signatures describe the same failure, whichever releases recorded them."""
         own, others = _with_current_names(self.key), _with_current_names(other.key)
         return own == others or _is_masked_form(own, others) or _is_masked_form(others, own)
 
-    def has_same_error_type(self, other: "FailureSignature") -> bool:
+    def has_same_error_type(self, other: FailureSignature) -> bool:
         """Return whether the same exception was raised, possibly by different statements."""
         error_types = {_with_current_names(self.error_type), _with_current_names(other.error_type)}
         return len(error_types) == 1 or error_types <= CRASH_ERRORS

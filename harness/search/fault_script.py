@@ -58,7 +58,7 @@ class WorkloadSize:
     clients: int = 0
     keys: int = 0
 
-    def smaller(self) -> "Iterator[WorkloadSize]":
+    def smaller(self) -> Iterator[WorkloadSize]:
         """Yield sizes with fewer clients, and then sizes with fewer keys."""
         for clients in sorted({1, 2, self.clients // 2, self.clients - 1}):
             if 0 < clients < self.clients:
@@ -105,11 +105,11 @@ class FaultScript:
         workload = self.workload_size.clients + self.workload_size.keys
         return len(self.events) + wait_s + self.total_rounds + workload
 
-    def without_faults(self) -> "FaultScript":
+    def without_faults(self) -> FaultScript:
         """Return a script that does the same work and injects no fault."""
         return self.with_only(())
 
-    def with_only(self, kept: Collection[int]) -> "FaultScript":
+    def with_only(self, kept: Collection[int]) -> FaultScript:
         """Return a script with only some faults. The phases around a removed event are merged."""
         phases = [self.phases[0]]
         for index, phase in zip(self.events, self.phases[1:], strict=True):
@@ -121,7 +121,7 @@ class FaultScript:
         events = tuple(index for index in self.events if index in kept)
         return replace(self, events=events, phases=tuple(phases))
 
-    def amplified(self) -> Iterator["FaultScript"]:
+    def amplified(self) -> Iterator[FaultScript]:
         """Yield variants that should fail more often: with the longest wait doubled, and with repetitions."""
         longest = max(self.phases, key=lambda phase: phase.wait_s)
         doubled = replace(longest, wait_s=max(SHORT_WAIT_S, 2 * longest.wait_s))
@@ -129,7 +129,7 @@ class FaultScript:
         for repetitions in REPETITIONS:
             yield replace(self, repetitions=repetitions)
 
-    def single_faults(self) -> list["FaultScript"]:
+    def single_faults(self) -> list[FaultScript]:
         """Return a script for each fault alone, longest first. Of equal faults, only the longest is taken."""
         groups = sorted(self._simultaneous_faults(), key=lambda group: -self.faults[group[0]].for_s)
         by_description: dict[tuple[str, ...], FaultScript] = {}
@@ -139,20 +139,20 @@ class FaultScript:
             )
         return list(by_description.values())
 
-    def as_loop_body(self, *, has_loop: bool) -> "FaultScript":
+    def as_loop_body(self, *, has_loop: bool) -> FaultScript:
         """Return a script that begins with its first fault, and ends with a short time for recovery."""
         _, *during, last = self.phases
         recovery_s = max(SHORT_WAIT_S, round(RECOVERY_FRACTION * sum(phase.wait_s for phase in during)))
         rounds = min(last.rounds, len(self.nodes)) if has_loop else 0
         return replace(self, phases=(Phase(), *during, Phase(rounds, recovery_s)))
 
-    def repeated(self, within_s: float) -> "FaultScript | None":
+    def repeated(self, within_s: float) -> FaultScript | None:
         """Return a loop around the script that fits into some time, or None if too few iterations would."""
         duration_s = max(SHORT_WAIT_S, sum(phase.wait_s for phase in self.phases))
         repetitions = int(min(MAX_REPETITIONS, within_s / duration_s))
         return replace(self, repetitions=repetitions) if repetitions >= min(REPETITIONS) else None
 
-    def with_other_start_times(self, *, has_clients: bool) -> Iterator["FaultScript"]:
+    def with_other_start_times(self, *, has_clients: bool) -> Iterator[FaultScript]:
         """Yield variants whose first fault comes right after an acknowledged write, or slightly later."""
         first = self.phases[0]
         if has_clients:
@@ -160,14 +160,14 @@ class FaultScript:
         for delay_s in START_DELAYS_S:
             yield self._with_phase(0, replace(first, wait_s=round(first.wait_s + delay_s, 1)))
 
-    def with_body_moved(self) -> Iterator["FaultScript"]:
+    def with_body_moved(self) -> Iterator[FaultScript]:
         """Yield variants in which a body without a loop runs in each phase other than the middle one."""
         for target in _middle_first(len(self.phases))[1:]:
             phases = [Phase(0, phase.wait_s) for phase in self.phases]
             phases[target] = replace(phases[target], rounds=1)
             yield replace(self, phases=tuple(phases))
 
-    def without_idle_time(self, *, has_loop: bool) -> "FaultScript":
+    def without_idle_time(self, *, has_loop: bool) -> FaultScript:
         """Return a script without loop iterations and long waits while no fault is active.
 
         A test without a loop keeps a short wait, because clients that have written nothing can lose nothing.
@@ -185,11 +185,11 @@ class FaultScript:
                 phases.append(Phase(phase.rounds, min(phase.wait_s, SHORT_WAIT_S)))
         return replace(self, phases=tuple(phases))
 
-    def smaller(self, *, has_loop: bool) -> Iterator["FaultScript"]:
+    def smaller(self, *, has_loop: bool) -> Iterator[FaultScript]:
         """Yield strictly smaller scripts, the largest reductions first. A body without a loop is kept."""
         return (script for script in self._reductions(has_loop=has_loop) if script.size < self.size)
 
-    def _reductions(self, *, has_loop: bool) -> Iterator["FaultScript"]:
+    def _reductions(self, *, has_loop: bool) -> Iterator[FaultScript]:
         # A run can take a minute, so the first candidates combine two reductions.
         for script in self._with_fewer_faults():
             yield script.without_idle_time(has_loop=has_loop)
@@ -202,7 +202,7 @@ class FaultScript:
         for workload_size in self.workload_size.smaller():
             yield replace(self, workload_size=workload_size)
 
-    def _without_waits(self, *, has_loop: bool) -> Iterator["FaultScript"]:
+    def _without_waits(self, *, has_loop: bool) -> Iterator[FaultScript]:
         """Yield scripts without any wait. The rounds of a loop are also capped in all phases at once."""
         if not has_loop:
             yield replace(self, phases=tuple(Phase(phase.rounds) for phase in self.phases))
@@ -211,7 +211,7 @@ class FaultScript:
         for cap in sorted({1, fewest_rounds}):
             yield replace(self, phases=tuple(Phase(min(cap, phase.rounds)) for phase in self.phases))
 
-    def _with_fewer_faults(self) -> Iterator["FaultScript"]:
+    def _with_fewer_faults(self) -> Iterator[FaultScript]:
         """Yield subsets of the faults. Simultaneous faults stay together until nothing else is left."""
         groups = self._simultaneous_faults()
         if len(groups) == 1:
@@ -227,7 +227,7 @@ class FaultScript:
             by_interval.setdefault((fault.at_s, fault.end_s), []).append(index)
         return list(by_interval.values())
 
-    def _with_phase(self, position: int, phase: Phase) -> "FaultScript":
+    def _with_phase(self, position: int, phase: Phase) -> FaultScript:
         phases = list(self.phases)
         phases[position] = phase
         return replace(self, phases=tuple(phases))

@@ -19,7 +19,7 @@ def schedules(
     faults: Collection[str] = schedule.DEFAULT_FAULTS,
     dwell_s: float = schedule.DWELL_S,
     quorum: bool | None = None,
-) -> "lazy_types.SearchStrategy[Schedule]":
+) -> lazy_types.SearchStrategy[Schedule]:
     """Return a Hypothesis strategy for fault schedules. A failing schedule shrinks to the fewest faults.
 
     The arguments are those of `Schedule.generate`.

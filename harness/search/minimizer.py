@@ -35,7 +35,6 @@ from cutheal.harness.search.shrink_oracle import (
     ATTEMPTS_PER_WORKER,
     Candidate,
     ShrinkOracle,
-    Variant,
 )
 from cutheal.harness.search.source_shrinker import remove_faults, smaller_sources
 from cutheal.harness.search.syntax_trees import CannotRewrite, find_function, stripped_copy, to_source
@@ -249,7 +248,7 @@ class Minimizer:
         failing = self._reproduce(self._unshrunk_forms())
         return self._case.blocks if failing is None else failing.variant
 
-    def _reproduce(self, candidates: Sequence[Candidate[Variant]]) -> Candidate[Variant] | None:
+    def _reproduce[Variant](self, candidates: Sequence[Candidate[Variant]]) -> Candidate[Variant] | None:
         """Return the candidate that fails most often, or None if the time ran out. Raise if none fails."""
         if (failing := self._oracle.most_reliable(candidates)) is not None:
             self._log_failure_rate()

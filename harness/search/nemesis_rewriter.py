@@ -9,7 +9,7 @@ import copy
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import product
-from typing import NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 from cutheal.harness.faults.catalog import AddNode, AtLogLine, LosePower, UpgradeNode
 from cutheal.harness.faults.model import Fault, NodeFault
@@ -27,8 +27,6 @@ from cutheal.harness.search.syntax_trees import (
     stripped_copy,
     to_source,
 )
-
-Tree = TypeVar("Tree", bound=ast.AST)
 
 READY_WITHIN_S = 200
 """How long a generated test waits for restarted nodes, in scaled seconds."""
@@ -187,7 +185,7 @@ class NemesisRewriter:
         loop.iter = parse_expression(f"range({bounds})")
         return [loop]
 
-    def _unrolled(self, tree: Tree, round_number: int) -> Tree:
+    def _unrolled[Tree: ast.AST](self, tree: Tree, round_number: int) -> Tree:
         """Return a copy of a statement in which the loop variable is replaced by a round's number."""
         tree = copy.deepcopy(tree)
         if self._loop is None:

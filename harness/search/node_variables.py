@@ -10,19 +10,19 @@ Which variables a test needs is decided by `role_steps` for a schedule, whose fa
 import ast
 from collections.abc import Mapping
 
-from cutheal.harness.faults.operation import Command
+from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.search.syntax_trees import parse_expression
 
 VARIABLE_MARKER = "\0variable "
 """Marks a node name as the name of a variable. No real name contains a NUL."""
 
 
-def with_variables(command: Command, variables: Mapping[str, str]) -> Command:
+def with_variables[Command: ClusterCommand](command: Command, variables: Mapping[str, str]) -> Command:
     """Return a command in which each of these nodes or roles is replaced by its marked variable."""
     return command.with_targets({name: (VARIABLE_MARKER + variable,) for name, variable in variables.items()})
 
 
-def variables_in(command: Command) -> list[str]:
+def variables_in(command: ClusterCommand) -> list[str]:
     """Return the variables that a command has in place of nodes."""
     return [
         name.removeprefix(VARIABLE_MARKER) for name in command.targets if name.startswith(VARIABLE_MARKER)

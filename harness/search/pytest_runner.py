@@ -49,7 +49,7 @@ class CannotRun(CuthealError):
 
 def start_pytest(
     arguments: Sequence[str], directory: Path, environment: Mapping[str, str], output: IO[str]
-) -> "subprocess.Popen[bytes]":
+) -> subprocess.Popen[bytes]:
     """Start pytest in a new process."""
     return subprocess.Popen(
         [sys.executable, "-m", "pytest", *arguments],

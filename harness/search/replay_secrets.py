@@ -6,7 +6,6 @@ real ones, so a user can still edit and copy the others.
 
 import json
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -15,8 +14,6 @@ from cutheal.files.text_files import UnreadableFile, read_json_text
 from cutheal.output import masking
 
 SECRETS_FILE = f"{bundle_files.PRIVATE}/replay-secrets.json"
-
-T = TypeVar("T")
 
 
 class ReplaySecrets:
@@ -42,11 +39,11 @@ class ReplaySecrets:
     def __contains__(self, shown: str) -> bool:
         return shown in self._real
 
-    def hide(self, data: T) -> T:
+    def hide[T](self, data: T) -> T:
         """Return JSON data with its strings masked, and remember what they were."""
         return masking.masked_data(data, self._hide)
 
-    def restore(self, data: T) -> T:
+    def restore[T](self, data: T) -> T:
         """Return JSON data with the real strings, whose secrets this process masks from now on."""
         for shown, real in self._real.items():
             before, after = shown.partition(masking.MASK)[0], shown.rpartition(masking.MASK)[2]

@@ -7,7 +7,7 @@ three under `kill s2`, and in every run under `kill leader`.
 from collections import defaultdict
 from collections.abc import Sequence
 
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from cutheal.harness.faults.catalog import PartitionNodes, UpgradeNode
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, ROLES, FaultStart, roles_of
@@ -43,8 +43,7 @@ def with_actual_times(schedule: Schedule, starts: Sequence[FaultStart]) -> Sched
             actual_s.setdefault(schedule.faults[start.index].at_s, start.at_s)
     faults = [replace(fault, at_s=actual_s.get(fault.at_s, fault.at_s)) for fault in schedule.faults]
     try:
-        # `replace` would not validate the schedule before msgspec 0.21.
-        return Schedule(**asdict(replace(schedule, faults=tuple(faults))))
+        return replace(schedule, faults=tuple(faults))
     except ValueError:  # Rounding has made two faults of one node overlap.
         return schedule
 

@@ -7,7 +7,7 @@ bundles store them.
 
 from contextlib import suppress
 from enum import StrEnum
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from msgspec import Struct, field, json
 
@@ -20,7 +20,6 @@ from cutheal.harness.search.failure_signature import FailureSignature
 if TYPE_CHECKING:
     from multiprocessing.connection import Connection
 
-Message = TypeVar("Message")
 
 SOCKET_VARIABLE = "CUTHEAL_ORDERS"
 """The environment variable that holds the address of the command's socket."""
@@ -116,15 +115,15 @@ class RunReport(Struct, frozen=True, kw_only=True):
         return FailureSignature.from_key(self.reason)
 
 
-def send(connection: "Connection", message: RunRequest | RunReport) -> None:
+def send(connection: Connection, message: RunRequest | RunReport) -> None:
     """Send one message. If the peer is gone, the next `receive` reports that."""
     with suppress(ConnectionError):
         connection.send_bytes(json.encode(message))
 
 
-def receive(connection: "Connection", message_type: type[Message]) -> Message | None:
+def receive[Message](connection: Connection, message_type: type[Message]) -> Message | None:
     """Return the next message, or None if the peer has closed the connection."""
     try:
         return json.decode(connection.recv_bytes(), type=message_type)
-    except (EOFError, ConnectionError):
+    except EOFError, ConnectionError:
         return None

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import islice, repeat
 from math import ceil, inf
-from typing import Generic, TypeVar
 
 from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
@@ -17,8 +16,6 @@ from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.failure_signature import FailureSignature
 from cutheal.harness.search.pytest_runner import PytestRunner
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
-
-Variant = TypeVar("Variant")
 
 RELIABLE_RATE = 0.9
 """A variant that fails at least this often is accepted even if the previous one always failed."""
@@ -43,7 +40,7 @@ FINAL_RUNS_MARGIN = 1.5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Candidate(Generic[Variant]):
+class Candidate[Variant]:
     """A variant of a failed test that the oracle can evaluate.
 
     Args:
@@ -107,7 +104,7 @@ class ShrinkOracle:
         self.always_fails_differently = False
         self.startup_real_s = 0.0
 
-    def most_reliable(
+    def most_reliable[Variant](
         self, candidates: Sequence[Candidate[Variant]], attempts: int = ATTEMPTS_PER_WORKER
     ) -> Candidate[Variant] | None:
         """Return the candidate that fails most often, or None if none fails before the time is up."""
@@ -126,7 +123,9 @@ class ShrinkOracle:
                 break
         return None
 
-    def best_in_few_runs(self, candidates: Sequence[Candidate[Variant]]) -> Candidate[Variant] | None:
+    def best_in_few_runs[Variant](
+        self, candidates: Sequence[Candidate[Variant]]
+    ) -> Candidate[Variant] | None:
         """Return the candidate that fails most often, for long runs that `first_failing` cannot afford.
 
         It has to reach its `min_rate` or the current failure rate, whichever is lower.
@@ -144,16 +143,16 @@ class ShrinkOracle:
                 return candidate
         return None
 
-    def sample(self, candidates: Sequence[Candidate[Variant]]) -> None:
+    def sample[Variant](self, candidates: Sequence[Candidate[Variant]]) -> None:
         """Run a few candidates as often as there are workers for, so that a rare failure shows."""
         if candidates:
             self._run([candidate.request for candidate in candidates] * (self._workers // len(candidates)))
 
-    def has_failed(self, candidate: Candidate[Variant]) -> bool:
+    def has_failed[Variant](self, candidate: Candidate[Variant]) -> bool:
         """Return whether any run of a candidate so far has reproduced the original failure."""
         return self._count_failures(self.runs, candidate) > 0
 
-    def first_failing(self, candidates: Iterable[Candidate[Variant]]) -> Candidate[Variant] | None:
+    def first_failing[Variant](self, candidates: Iterable[Candidate[Variant]]) -> Candidate[Variant] | None:
         """Return the first candidate that is confirmed to fail, or None if none is before the time is up."""
         remaining = iter(candidates)
         while not self.is_out_of_time and (batch := list(islice(remaining, self._workers))):
@@ -166,7 +165,7 @@ class ShrinkOracle:
                 return confirmed
         return None
 
-    def shrink(
+    def shrink[Variant](
         self,
         variant: Variant,
         smaller: Callable[[Variant], Iterable[Candidate[Variant]]],
@@ -240,7 +239,7 @@ class ShrinkOracle:
             self._on_progress(f"runs so far: {len(self.runs)}")
         return runs
 
-    def _estimate_rates(
+    def _estimate_rates[Variant](
         self, candidates: Iterable[Candidate[Variant]], earlier_runs: list[RunReport]
     ) -> Iterator[tuple[Candidate[Variant], FailureRate]]:
         """Yield each candidate with its failure rate, up to the first one that fails reliably."""
@@ -252,7 +251,7 @@ class ShrinkOracle:
             if rate.fraction >= RELIABLE_RATE:
                 return
 
-    def _first_confirmed(self, suspects: Sequence[Candidate[Variant]]) -> Candidate[Variant] | None:
+    def _first_confirmed[Variant](self, suspects: Sequence[Candidate[Variant]]) -> Candidate[Variant] | None:
         """Rerun candidates that have failed once, in groups that keep the workers busy."""
         group_size = max(1, self._workers // RUNS_PER_ESTIMATE)
         for start in range(0, len(suspects), group_size):
@@ -266,7 +265,7 @@ class ShrinkOracle:
                     return candidate
         return None
 
-    def _confirmation_requests(self, candidates: Sequence[Candidate[Variant]]) -> list[RunRequest]:
+    def _confirmation_requests[Variant](self, candidates: Sequence[Candidate[Variant]]) -> list[RunRequest]:
         """Return the controls that have not run yet, and several reruns of each candidate."""
         controls = dict.fromkeys(candidate.control for candidate in candidates)
         requests = [control for control in controls if control not in self._last_conclusive]
@@ -277,21 +276,21 @@ class ShrinkOracle:
             requests += [candidate.request] * reruns
         return requests
 
-    def _is_acceptable(self, candidate: Candidate[Variant], rate: FailureRate) -> bool:
+    def _is_acceptable[Variant](self, candidate: Candidate[Variant], rate: FailureRate) -> bool:
         """Return whether a candidate fails as often as the previous one, and only because of its faults."""
         required_rate = max(candidate.min_rate, min(RELIABLE_RATE, self.rate.fraction))
         return self._needs_faults(candidate) and rate.failed > 0 and rate.fraction >= required_rate
 
-    def _needs_faults(self, candidate: Candidate[Variant]) -> bool:
+    def _needs_faults[Variant](self, candidate: Candidate[Variant]) -> bool:
         control = self._last_conclusive.get(candidate.control)
         return control is not None and control.outcome is RunOutcome.PASSED
 
-    def _failure_rate(self, runs: Iterable[RunReport], candidate: Candidate[Variant]) -> FailureRate:
+    def _failure_rate[Variant](self, runs: Iterable[RunReport], candidate: Candidate[Variant]) -> FailureRate:
         """Return a candidate's failure rate. Inconclusive runs lower it, because they make a poor test."""
         own_runs = [run for run in runs if run.request == candidate.request]
         return FailureRate(self._count_failures(own_runs, candidate), len(own_runs))
 
-    def _count_failures(self, runs: Iterable[RunReport], candidate: Candidate[Variant]) -> int:
+    def _count_failures[Variant](self, runs: Iterable[RunReport], candidate: Candidate[Variant]) -> int:
         """Count the runs in which a candidate reproduced the original failure."""
         self._equivalent_signatures |= candidate.other_signatures
         signatures = set(candidate.other_signatures)

@@ -29,13 +29,13 @@ def to_source(tree: ast.AST) -> str:
     """Return the source code of a tree. Unlike `ast.unparse`, this prefers double quotes, as black does."""
     source = ast.unparse(ast.fix_missing_locations(tree))
     lines = source.split("\n")
-    # Python 3.12 has tokens for the parts of an f-string, and 3.11 cannot nest equal quotes.
+    # Inside an f-string, single quotes are easier to read.
     open_f_strings: list[str] = []
     for token in tokenize.generate_tokens(io.StringIO(source).readline):
         (start_row, start_column), (end_row, end_column) = token.start, token.end
-        if tokenize.tok_name[token.type] == "FSTRING_START":
+        if token.type == tokenize.FSTRING_START:
             open_f_strings.append(token.string)
-        elif tokenize.tok_name[token.type] == "FSTRING_END":
+        elif token.type == tokenize.FSTRING_END:
             open_f_strings.pop()
         is_single_quoted = token.type == tokenize.STRING and token.string.startswith("'")
         if is_single_quoted and '"' not in "".join([*open_f_strings, token.string]) and start_row == end_row:

@@ -38,7 +38,7 @@ def writes_only_through_check(test: Callable[..., object]) -> bool:
     """Return whether a test function only injects faults, waits, and calls `cluster.check`."""
     try:
         (function,) = ast.parse(textwrap.dedent(inspect.getsource(test))).body
-    except (OSError, SyntaxError, ValueError):  # The source is unavailable or cannot be parsed on its own.
+    except OSError, SyntaxError, ValueError:  # The source is unavailable or cannot be parsed on its own.
         return False
     if not isinstance(function, ast.FunctionDef):
         return False

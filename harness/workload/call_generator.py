@@ -49,7 +49,7 @@ class CallGenerator:
         """A client holds at most one lock at a time."""
         self._fencing_token: Json = None
 
-    def fork(self, seed: int) -> "CallGenerator":
+    def fork(self, seed: int) -> CallGenerator:
         """Return the calls of a further client. It shares this one's counter, so all values stay unique."""
         other = CallGenerator(self._plan, seed)
         other._client_number, other._counter = self._client_number, self._counter

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -146,11 +146,7 @@ class CPRequestProcessor(RequestProcessor, Protocol):
         """Replace the state with a snapshot."""
 
 
-ConfigT_contra = TypeVar("ConfigT_contra", contravariant=True)
-ProcessorT_contra = TypeVar("ProcessorT_contra", bound=RequestProcessor, contravariant=True)
-
-
-class ConsistencyProtocol(Protocol[ConfigT_contra, ProcessorT_contra]):
+class ConsistencyProtocol[ConfigT, ProcessorT: RequestProcessor](Protocol):
     """Replicates reads and writes among the members of a cluster (R1).
 
     Example:
@@ -159,10 +155,10 @@ class ConsistencyProtocol(Protocol[ConfigT_contra, ProcessorT_contra]):
         protocol.get_data_async(ReadRequest(group="orders", key="k")).result(timeout=1)
     """
 
-    def init(self, config: ConfigT_contra) -> None:
+    def init(self, config: ConfigT) -> None:
         """Start the protocol with a configuration."""
 
-    def add_request_processors(self, processors: Collection[ProcessorT_contra]) -> None:
+    def add_request_processors(self, processors: Collection[ProcessorT]) -> None:
         """Register processors. Each replaces any earlier processor of its group."""
 
     def protocol_metadata(self) -> ProtocolMetadata:
@@ -192,11 +188,11 @@ class ConsistencyProtocol(Protocol[ConfigT_contra, ProcessorT_contra]):
         """Run an operator's command: `{"command": NAME, ...}`."""
 
 
-class APProtocol(ConsistencyProtocol[ConfigT_contra, ProcessorT_contra], Protocol):
+class APProtocol[ConfigT, ProcessorT: RequestProcessor](ConsistencyProtocol[ConfigT, ProcessorT], Protocol):
     """A protocol that stays available on every side of a partition (R2)."""
 
 
-class CPProtocol(ConsistencyProtocol[ConfigT_contra, ProcessorT_contra], Protocol):
+class CPProtocol[ConfigT, ProcessorT: RequestProcessor](ConsistencyProtocol[ConfigT, ProcessorT], Protocol):
     """A protocol that stays consistent in a partition, because only a majority can write (R2, R3)."""
 
     def is_leader(self, group: str) -> bool:

@@ -115,7 +115,7 @@ def open_data_directory(
         if hard_state != HardState():
             directory.save(effects.SaveHardState(hard_state))
         entries = _recover_entries(journal, snapshot)
-    except (OSError, UnreadableData):
+    except OSError, UnreadableData:
         directory.close()
         raise
     stored = PersistentState(

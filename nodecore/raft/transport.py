@@ -211,7 +211,7 @@ class Transport:
                     self._on_handshake(connection, frame)
                 else:
                     yield self._on_message(connection, connection.nonce, frame)
-        except (OSError, ProtocolViolation, msgspec.MsgspecError):
+        except OSError, ProtocolViolation, msgspec.MsgspecError:
             self._close(connection)
 
     def _on_handshake(self, connection: Connection, peer_nonce: bytes) -> None:

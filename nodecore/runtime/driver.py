@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from cutheal.nodecore.config import NodeConfig
 from cutheal.nodecore.core.model import events, messages
@@ -45,7 +45,6 @@ _FAILED_TICK_BACKOFF_S = 0.1
 _REPLY_TIMEOUT_S = 30.0
 """A safety net in wall-clock seconds. A forward times out after 2 scaled seconds, so only a bug hits it."""
 
-_Reply = TypeVar("_Reply")
 _Conversion = Callable[[Any], Any] | None
 """Turns the core's answer into the result of a future. With None, the answer is the result."""
 
@@ -150,12 +149,12 @@ class Runtime:
         """
         return self._submit(events.ClientRequest(next(self._request_ids), operation, forwarded_by))
 
-    def submit_as(
+    def submit_as[ReplyT](
         self,
-        convert: Callable[[Answer], _Reply],
+        convert: Callable[[Answer], ReplyT],
         operation: ClientOperation,
         forwarded_by: events.Forwarder | None = None,
-    ) -> Future[_Reply]:
+    ) -> Future[ReplyT]:
         """Like `submit`, but the future gets `convert(answer)`, which saves each request a second future.
 
         `convert` runs under the lock, so it must neither block nor raise.
@@ -307,7 +306,7 @@ class Runtime:
         self.log.write("error", "core_fault", **fields)
 
 
-def wait_for_reply(future: Future[_Reply]) -> _Reply:
+def wait_for_reply[ReplyT, Reply](future: Future[ReplyT]) -> ReplyT:
     """Return the result of a submission.
 
     Raises:

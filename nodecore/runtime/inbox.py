@@ -12,23 +12,21 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import closing, suppress
-from typing import Generic, TypeVar
 
-_Item = TypeVar("_Item")
 _JOIN_TIMEOUT_S = 5.0
 
 _WAIT_MAX_S = 86_400.0
 """`poll` takes its timeout in milliseconds, as a 32-bit integer."""
 
 
-class Inbox(Generic[_Item]):
+class Inbox[Item]:
     """A thread-safe queue whose file descriptor becomes readable when an item arrives.
 
     `put` and `wake` never block, and are safe to call after `close`.
     """
 
     def __init__(self) -> None:
-        self._items: deque[_Item] = deque()
+        self._items: deque[Item] = deque()
         self._read_end, self._write_end = socket.socketpair()
         self._read_end.setblocking(False)
         self._write_end.setblocking(False)
@@ -37,7 +35,7 @@ class Inbox(Generic[_Item]):
         """Return the file descriptor to poll for reading."""
         return self._read_end.fileno()
 
-    def put(self, item: _Item) -> None:
+    def put(self, item: Item) -> None:
         """Queue an item and wake the consumer."""
         self._items.append(item)
         self.wake()
@@ -47,7 +45,7 @@ class Inbox(Generic[_Item]):
         with suppress(OSError):  # The socket is closed, or is already full of unread wake-ups.
             self._write_end.send(b"x")
 
-    def take(self) -> Iterator[_Item]:
+    def take(self) -> Iterator[Item]:
         """Yield and remove all queued items, including those that arrive during the iteration."""
         self._clear_wake_ups()
         while self._items:
@@ -72,7 +70,7 @@ class Inbox(Generic[_Item]):
             self._read_end.recv(4096)
 
 
-class Worker(Inbox[_Item]):
+class Worker[Item](Inbox[Item]):
     """An inbox together with its consumer thread, which starts when the first item arrives.
 
     `run` is the thread's body. It must check `is_closed` between each `take` and its next wait.
@@ -83,7 +81,7 @@ class Worker(Inbox[_Item]):
         self.is_closed = False
         self.thread = threading.Thread(target=run, name=name, daemon=True)
 
-    def put(self, item: _Item) -> None:
+    def put(self, item: Item) -> None:
         """Queue an item. Until the thread has started, calls must not be concurrent."""
         if self.thread.ident is None and not self.is_closed:
             self.thread.start()
@@ -104,7 +102,7 @@ class Worker(Inbox[_Item]):
         super().close()
 
 
-def result_within(future: Future[_Item], timeout_s: float) -> _Item:
+def result_within[Item](future: Future[Item], timeout_s: float) -> Item:
     """Return the result of a future. Unlike `Future.result`, a wall clock that jumps cannot end this early.
 
     Raises:

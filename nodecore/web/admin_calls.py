@@ -1,7 +1,5 @@
 """The ways in which the catalog, operator and observer handlers query and command the node."""
 
-from typing import TypeVar
-
 from msgspec import Struct
 
 from cutheal.nodecore.core.model import answers, operations, records
@@ -9,10 +7,10 @@ from cutheal.nodecore.errors import Unavailable
 from cutheal.nodecore.runtime.wire.http_messages import OK_RESPONSE, HttpResponse, error_response
 from cutheal.nodecore.web.wsgi_request import Request
 
-_Result = TypeVar("_Result", bound=Struct)
 
-
-def run_query(request: Request, operation: operations.ClientOperation, result_type: type[_Result]) -> _Result:
+def run_query[ResultT: Struct, Result: Struct](
+    request: Request, operation: operations.ClientOperation, result_type: type[ResultT]
+) -> ResultT:
     """Execute a read-only operation and return its result.
 
     Raises:

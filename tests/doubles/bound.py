@@ -6,7 +6,7 @@ The wrapper execs the given argv unchanged, so the process keeps its pid.
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.sockets.ports import Reservations
@@ -14,7 +14,6 @@ from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from tests.doubles.forked import Forked
 
-Control = TypeVar("Control")
 START_TIMEOUT_REAL_S = 60.0
 
 _PDEATHSIG_WRAPPER = ("setpriv", "--pdeathsig", "KILL") if linux.LINUX else ()
@@ -30,7 +29,7 @@ def bound(argv: Sequence[str]) -> list[str]:
 
 
 @contextmanager
-def controlled(
+def controlled[Control](
     control: Callable[[str], Control], module: str, *arguments: object, **options: Any
 ) -> Iterator[tuple[Control, subprocess.Popen[bytes]]]:
     """Run a module that accepts commands at the address in its first argument, until the block ends."""

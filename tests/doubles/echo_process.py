@@ -19,7 +19,7 @@ SILENCE_REAL_S = 0.3
 class EchoProcess:
     """A test's handle to the process."""
 
-    def __init__(self, process: "subprocess.Popen[str]") -> None:
+    def __init__(self, process: subprocess.Popen[str]) -> None:
         self._process = process
         self.pid = process.pid
 

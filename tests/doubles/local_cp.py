@@ -25,15 +25,15 @@ class LocalCp:
         self.read: list[ReadRequest] = []
         self.failure: Exception | None = None
 
-    def write_async(self, request: WriteRequest) -> "Future[Response]":
+    def write_async(self, request: WriteRequest) -> Future[Response]:
         self.written.append(request)
         return self._done(lambda: self.processors[request.group].on_apply(request))
 
-    def get_data_async(self, request: ReadRequest) -> "Future[Response]":
+    def get_data_async(self, request: ReadRequest) -> Future[Response]:
         self.read.append(request)
         return self._done(lambda: self.processors[request.group].on_request(request))
 
-    def _done(self, perform: Callable[[], Response]) -> "Future[Response]":
+    def _done(self, perform: Callable[[], Response]) -> Future[Response]:
         future: Future[Response] = Future()
         if self.failure is not None:
             future.set_exception(self.failure)
@@ -68,7 +68,7 @@ def acknowledges_early(argv: Sequence[str]) -> int:
 
     original = RaftProtocol.write_async
 
-    def write_async(self: "Protocol", request: "WriteRequest") -> "Future[Response]":
+    def write_async(self: Protocol, request: WriteRequest) -> Future[Response]:
         original(self, request).add_done_callback(lambda late: _log_if_lost(late, request))
         early: Future[Response] = Future()
         early.set_result(Response(success=True))
@@ -85,14 +85,14 @@ def reads_stale(argv: Sequence[str]) -> int:
 
     original = RaftProtocol.get_data_async
 
-    def get_data_async(self: "Protocol", request: "ReadRequest") -> "Future[Response]":
+    def get_data_async(self: Protocol, request: ReadRequest) -> Future[Response]:
         return original(self, replace(request, consistency=Consistency.STALE))
 
     RaftProtocol.get_data_async = get_data_async  # type: ignore[method-assign]
     return _run(argv)
 
 
-def _log_if_lost(late: "Future[Response]", request: "WriteRequest") -> None:
+def _log_if_lost(late: Future[Response], request: WriteRequest) -> None:
     """Log an acknowledged write that failed to commit."""
     if late.exception() is not None:
         sys.stderr.write(f"{GIVEN_UP} {request}\n")

@@ -7,14 +7,13 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from socketserver import BaseServer
-from typing import Self, TypeVar
+from typing import Self
 
 Behavior = Callable[[socket.socket], None]
-Server = TypeVar("Server", bound=BaseServer)
 
 
 @contextmanager
-def serving(server: Server) -> Iterator[Server]:
+def serving[Server: BaseServer](server: Server) -> Iterator[Server]:
     """Run a standard-library server in a thread until the block ends, and close it."""
     with server:
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
@@ -183,7 +182,7 @@ class Caller:
         self._started_at = time.monotonic()
         try:
             self._socket.sendall(f"{line} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             self.received = b""  # `outcome` reports how the connection ended.
 
     def _is_complete(self) -> bool:

@@ -88,7 +88,7 @@ class StandIn:
         try:
             data = sock.recv(65536)
             buffers[sock] = self._take(sock, buffers[sock] + data)
-        except (ConnectionResetError, BrokenPipeError):
+        except ConnectionResetError, BrokenPipeError:
             data = b""
         if not data:
             del buffers[sock]

@@ -76,7 +76,7 @@ def running_cluster(arguments: Sequence[str] = (), directory: Path | None = None
 
 
 @contextmanager
-def chromium() -> Iterator["Browser"]:
+def chromium() -> Iterator[Browser]:
     """Launch a browser that resolves `other.example` to loopback, as happens with DNS rebinding."""
     from playwright.sync_api import sync_playwright  # noqa: PLC0415 - slow to import
 
@@ -86,7 +86,7 @@ def chromium() -> Iterator["Browser"]:
 
 
 @pytest.fixture(scope="module")
-def browser() -> Iterator["Browser"]:
+def browser() -> Iterator[Browser]:
     """A browser that the tests of a module share, because Playwright refuses to start twice in a thread."""
     if FOUND is None:
         pytest.skip("no chromium on PATH (apt install chromium)")

@@ -21,7 +21,7 @@ VIEWPORT = {"width": 1280, "height": 760}
 
 
 @contextmanager
-def live_page(browser: "Browser", url: str, *, animated: bool = False) -> Iterator["Page"]:
+def live_page(browser: Browser, url: str, *, animated: bool = False) -> Iterator[Page]:
     """Open the web UI in a browser, and assert at the end that its scripts raised no errors."""
     script_errors: list[str] = []
     motion = "no-preference" if animated else "reduce"  # Animation keeps a whole CPU busy.
@@ -34,7 +34,7 @@ def live_page(browser: "Browser", url: str, *, animated: bool = False) -> Iterat
     assert script_errors == []
 
 
-def isolate_leader(page: "Page") -> None:
+def isolate_leader(page: Page) -> None:
     """Isolate the leader by clicking, and wait until there is a new leader and a message has been lost."""
     page.click(".endpoint:has-text('leads')")
     page.click("#command-partition")

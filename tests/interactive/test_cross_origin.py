@@ -40,7 +40,7 @@ def other_site() -> Iterator[tuple[str, list[str | None]]]:
 
 
 @pytest.fixture(scope="module")
-def browser_page(browser: "Browser") -> "Page":
+def browser_page(browser: Browser) -> Page:
     return browser.new_page()
 
 
@@ -66,7 +66,7 @@ HEAL = '{"command": "heal"}'
 )
 def test_another_origin_cannot_send_commands_even_with_the_secret(
     client: ControlClient,
-    browser_page: "Page",
+    browser_page: Page,
     other_site: tuple[str, list[str | None]],
     options: dict[str, Any],
 ) -> None:
@@ -81,14 +81,14 @@ def test_another_origin_cannot_send_commands_even_with_the_secret(
 
 
 def test_another_origin_cannot_read_state_or_events(
-    client: ControlClient, browser_page: "Page", other_site: tuple[str, list[str | None]]
+    client: ControlClient, browser_page: Page, other_site: tuple[str, list[str | None]]
 ) -> None:
     browser_page.goto(other_site[0])
     assert browser_page.evaluate(FETCH_SCRIPT, [f"{client.url}/cluster", {}]) == ["TypeError", 0]
     assert browser_page.evaluate(EVENT_SOURCE_SCRIPT, f"{client.url}/events") == "error"
 
 
-def test_dns_rebinding_is_rejected(client: ControlClient, browser_page: "Page") -> None:
+def test_dns_rebinding_is_rejected(client: ControlClient, browser_page: Page) -> None:
     """After DNS rebinding, the browser treats the other site and the control API as the same origin."""
     rebound_url = client.url.replace("127.0.0.1", "other.example")
     response = browser_page.goto(f"{rebound_url}/cluster")
@@ -100,7 +100,7 @@ def test_dns_rebinding_is_rejected(client: ControlClient, browser_page: "Page") 
 
 
 def test_the_secret_does_not_leak_in_the_referer_header(
-    client: ControlClient, browser_page: "Page", other_site: tuple[str, list[str | None]]
+    client: ControlClient, browser_page: Page, other_site: tuple[str, list[str | None]]
 ) -> None:
     url, referers = other_site
     browser_page.goto(f"{client.url}/cluster")

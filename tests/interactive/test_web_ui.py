@@ -20,7 +20,7 @@ pytestmark = pytest.mark.takes_long
 
 
 @pytest.fixture(scope="module")
-def web_ui(client: ControlClient, browser: "Browser") -> Iterator["Page"]:
+def web_ui(client: ControlClient, browser: Browser) -> Iterator[Page]:
     """The web UI of the shared cluster."""
     with live_page(browser, client.url) as page:
         yield page
@@ -37,7 +37,7 @@ def node_states(client: ControlClient) -> list[str]:
 S1_ISOLATED = {("s1", "s2"), ("s2", "s1"), ("s1", "s3"), ("s3", "s1")}
 
 
-def test_clicks_isolate_a_node_and_heal_it(web_ui: "Page", client: ControlClient) -> None:
+def test_clicks_isolate_a_node_and_heal_it(web_ui: Page, client: ControlClient) -> None:
     """The cut appears on the map, among the active faults, and in the isolated node's row."""
     web_ui.click("[data-endpoint='s1']")
     web_ui.click("#command-partition")
@@ -53,9 +53,7 @@ def test_clicks_isolate_a_node_and_heal_it(web_ui: "Page", client: ControlClient
     web_ui.keyboard.press("Escape")
 
 
-def test_dragging_a_line_through_the_map_partitions_the_cluster(
-    web_ui: "Page", client: ControlClient
-) -> None:
+def test_dragging_a_line_through_the_map_partitions_the_cluster(web_ui: Page, client: ControlClient) -> None:
     """s1 is above the line, and the other nodes are below it."""
     box = web_ui.locator("#map").bounding_box()
     assert box
@@ -69,7 +67,7 @@ def test_dragging_a_line_through_the_map_partitions_the_cluster(
     web_ui.wait_for_selector("#map .cut", state="detached")
 
 
-def test_the_keyboard_kills_and_restarts_a_node(web_ui: "Page", client: ControlClient) -> None:
+def test_the_keyboard_kills_and_restarts_a_node(web_ui: Page, client: ControlClient) -> None:
     web_ui.focus("[data-endpoint='s2']")
     web_ui.keyboard.press("Enter")
     web_ui.focus("#command-kill")
@@ -84,7 +82,7 @@ def test_the_keyboard_kills_and_restarts_a_node(web_ui: "Page", client: ControlC
     web_ui.wait_for_selector("#command-restart:enabled:focus")
 
 
-def test_html_in_commands_and_errors_is_escaped(web_ui: "Page", client: ControlClient) -> None:
+def test_html_in_commands_and_errors_is_escaped(web_ui: Page, client: ControlClient) -> None:
     client.execute(command="ask", node="s1", path="/<b>bold</b>")
     web_ui.locator(".line.command", has_text="<b>bold</b>").wait_for()
     web_ui.fill("#cut", "<i>no such cut</i>")
@@ -96,12 +94,12 @@ def test_html_in_commands_and_errors_is_escaped(web_ui: "Page", client: ControlC
     web_ui.fill("#cut", "")
 
 
-def test_the_page_fits_the_width_of_a_phone(web_ui: "Page") -> None:
+def test_the_page_fits_the_width_of_a_phone(web_ui: Page) -> None:
     web_ui.set_viewport_size({"width": 390, "height": 800})
     assert web_ui.evaluate("document.documentElement.scrollWidth <= innerWidth")
 
 
-def test_a_new_leader_is_shown_and_the_save_form_reports_errors(browser: "Browser") -> None:
+def test_a_new_leader_is_shown_and_the_save_form_reports_errors(browser: Browser) -> None:
     """This is the scenario of the screenshot in the manual."""
     with running_cluster(UP_ARGUMENTS) as client, live_page(browser, client.url, animated=True) as page:
         isolate_leader(page)
@@ -135,7 +133,7 @@ def test_the_live_demo_starts_when_a_client_connects() -> None:
 
 
 def test_the_page_says_that_it_is_loading_until_the_state_arrives(
-    client: ControlClient, browser: "Browser"
+    client: ControlClient, browser: Browser
 ) -> None:
     with browser.new_page(reduced_motion="reduce") as page:
         held_requests = []

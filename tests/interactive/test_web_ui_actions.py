@@ -29,7 +29,7 @@ HISTORY = """({
 
 
 @pytest.fixture
-def web_ui(client: ControlClient, browser: "Browser") -> Iterator["Page"]:
+def web_ui(client: ControlClient, browser: Browser) -> Iterator[Page]:
     """A new page of the shared cluster, whose faults end with the test."""
     with live_page(browser, client.url) as page:
         yield page
@@ -40,27 +40,27 @@ def web_ui(client: ControlClient, browser: "Browser") -> Iterator["Page"]:
 
 
 @pytest.fixture
-def sent(web_ui: "Page") -> list[dict[str, Any]]:
+def sent(web_ui: Page) -> list[dict[str, Any]]:
     """The commands that the page sends."""
     commands: list[dict[str, Any]] = []
     web_ui.on("request", lambda request: request.post_data and commands.append(request.post_data_json))
     return commands
 
 
-def select(page: "Page", *names: str) -> None:
+def select(page: Page, *names: str) -> None:
     page.keyboard.press("Escape")
     for name in names:
         page.click(f"[data-endpoint='{name}']", modifiers=["Shift"])
 
 
-def history_with(page: "Page", response: dict[str, Any]) -> dict[str, Any]:
+def history_with(page: Page, response: dict[str, Any]) -> dict[str, Any]:
     """Return all that a page shows apart from the logs, once it has drawn the command with this response."""
     is_drawn = f"!redraw.needsLayout && commands.some((item) => item.begin === {response['at_ms']})"
     wait_for("the command on the page", lambda: page.evaluate(is_drawn), bool, TIMEOUT_REAL_S)
     return dict(page.evaluate(HISTORY))
 
 
-def ask_as_last_command(page: "Page") -> None:
+def ask_as_last_command(page: Page) -> None:
     """Send a request and wait for its result, by which time the page has sent all earlier commands."""
     select(page, "s3")
     page.fill("#path", "/last")
@@ -68,7 +68,7 @@ def ask_as_last_command(page: "Page") -> None:
     page.locator("#status", has_text="404").wait_for()
 
 
-def drag(page: "Page", start: Point, end: Point, button: Any = "left") -> None:
+def drag(page: Page, start: Point, end: Point, button: Any = "left") -> None:
     """Drag across the map, without releasing the button."""
     box = page.locator("#map").bounding_box()
     assert box
@@ -77,7 +77,7 @@ def drag(page: "Page", start: Point, end: Point, button: Any = "left") -> None:
     page.mouse.move(box["x"] + end[0] * box["width"], box["y"] + end[1] * box["height"], steps=3)
 
 
-def test_an_open_page_follows_the_members_and_has_the_same_history_after_a_reload(browser: "Browser") -> None:
+def test_an_open_page_follows_the_members_and_has_the_same_history_after_a_reload(browser: Browser) -> None:
     with running_cluster(["--time-scale", "0.25"]) as client, live_page(browser, client.url) as page:
         client.execute(command="add_node")
         page.wait_for_selector("[data-endpoint='s4'].up")
@@ -99,7 +99,7 @@ def test_an_open_page_follows_the_members_and_has_the_same_history_after_a_reloa
 
 
 def test_a_reload_keeps_the_history_of_a_node_that_is_still_paused(
-    web_ui: "Page", client: ControlClient
+    web_ui: Page, client: ControlClient
 ) -> None:
     for command in ("kill", "restart", "pause"):
         response = client.execute(command=command, node="s1")
@@ -110,7 +110,7 @@ def test_a_reload_keeps_the_history_of_a_node_that_is_still_paused(
 
 
 def test_a_page_shows_the_state_although_its_events_are_no_longer_kept(
-    web_ui: "Page", client: ControlClient
+    web_ui: Page, client: ControlClient
 ) -> None:
     client.execute(command="isolate", node="s2")
     client.execute(command="pause", node="s1")
@@ -124,7 +124,7 @@ def test_a_page_shows_the_state_although_its_events_are_no_longer_kept(
 
 @pytest.mark.parametrize("is_slow", [False, True], ids=["quick", "second click after the restart"])
 def test_a_double_click_restarts_a_node_once(
-    web_ui: "Page", client: ControlClient, sent: list[dict[str, Any]], is_slow: bool
+    web_ui: Page, client: ControlClient, sent: list[dict[str, Any]], is_slow: bool
 ) -> None:
     client.execute(command="kill", node="s1")
     web_ui.wait_for_selector("[data-endpoint='s1'].down")
@@ -142,7 +142,7 @@ def test_a_double_click_restarts_a_node_once(
 
 
 @pytest.mark.parametrize("width", [1280, 800, 390])
-def test_no_button_moves_whatever_happens(web_ui: "Page", client: ControlClient, width: int) -> None:
+def test_no_button_moves_whatever_happens(web_ui: Page, client: ControlClient, width: int) -> None:
     web_ui.set_viewport_size({"width": width, "height": 760})
     places = button_places(web_ui, "#live, nav")
     select(web_ui, "s1", "s2")
@@ -159,7 +159,7 @@ def test_no_button_moves_whatever_happens(web_ui: "Page", client: ControlClient,
 
 
 def test_a_request_to_several_nodes_shows_each_result_as_it_arrives(
-    web_ui: "Page", client: ControlClient
+    web_ui: Page, client: ControlClient
 ) -> None:
     client.execute(command="kill", node="s1")
     held = []
@@ -184,7 +184,7 @@ def test_a_request_to_several_nodes_shows_each_result_as_it_arrives(
 
 
 def test_a_button_affects_only_the_selected_nodes_that_it_applies_to(
-    web_ui: "Page", client: ControlClient, sent: list[dict[str, Any]]
+    web_ui: Page, client: ControlClient, sent: list[dict[str, Any]]
 ) -> None:
     client.execute(command="kill", node="s1")
     web_ui.wait_for_selector("[data-endpoint='s1'].down")
@@ -194,7 +194,7 @@ def test_a_button_affects_only_the_selected_nodes_that_it_applies_to(
     assert sent == [{"command": "pause", "node": "s2"}]
 
 
-def test_a_slow_command_shows_progress_and_cannot_be_sent_again(web_ui: "Page") -> None:
+def test_a_slow_command_shows_progress_and_cannot_be_sent_again(web_ui: Page) -> None:
     held = []
     web_ui.route("**/commands", lambda route: held.append(route))  # noqa: PLW0108 - needs a function
     select(web_ui, "s1")
@@ -220,7 +220,7 @@ def test_a_slow_command_shows_progress_and_cannot_be_sent_again(web_ui: "Page") 
     ],
 )
 def test_a_drag_that_is_canceled_or_misses_a_link_cuts_nothing(
-    web_ui: "Page", sent: list[dict[str, Any]], start: Point, end: Point, button: Any, key: str | None
+    web_ui: Page, sent: list[dict[str, Any]], start: Point, end: Point, button: Any, key: str | None
 ) -> None:
     drag(web_ui, start, end, button)
     if key:
@@ -232,7 +232,7 @@ def test_a_drag_that_is_canceled_or_misses_a_link_cuts_nothing(
 
 
 def test_saving_shows_its_steps_and_cannot_be_started_twice(
-    browser: "Browser", tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    browser: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The saved test cannot be collected until the gate exists, so the save lasts as long as needed."""
     (tmp_path / "conftest.py").write_text(

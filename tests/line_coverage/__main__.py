@@ -12,10 +12,7 @@ RECORDS = Records(ROOT, ROOT / ".tox" / "line-records")
 
 
 def install() -> None:
-    if sys.version_info < (3, 12):
-        print("Line coverage is not recorded, because that needs Python 3.12.")
-    else:
-        RECORDS.install(Path(sysconfig.get_path("purelib")))
+    RECORDS.install(Path(sysconfig.get_path("purelib")))
 
 
 def report(at_least_percent: float) -> None:

@@ -1,7 +1,7 @@
 """Records the lines that this process runs. A `.pth` file starts it in each interpreter of an environment.
 
 A source file has a record, in which byte N is 1 once line N has run. Each line causes one event in a process,
-so the code runs at its normal speed. This needs Python 3.12, and must import nothing that is not loaded yet.
+so the code runs at its normal speed. This must import nothing that is not loaded yet.
 """
 
 import sys

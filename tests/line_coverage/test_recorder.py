@@ -1,15 +1,10 @@
 import signal
 import subprocess
-import sys
 import sysconfig
 import venv
 from pathlib import Path
 
-import pytest
-
 from tests.line_coverage.records import Records
-
-pytestmark = pytest.mark.skipif(sys.version_info < (3, 12), reason="sys.monitoring needs Python 3.12")
 
 SOURCE = """\
 import os

@@ -24,7 +24,7 @@ class Mutant(Struct):
     """Whether the mutated lines have been edited since the sample was taken."""
 
     @classmethod
-    def between(cls, path: str, original: str, mutated: str) -> "Mutant":
+    def between(cls, path: str, original: str, mutated: str) -> Mutant:
         old, new = original.splitlines(keepends=True), mutated.splitlines(keepends=True)
         edits = [opcode for opcode in SequenceMatcher(None, old, new).get_opcodes() if opcode[0] != "equal"]
         _, first, _, _, _ = edits[0]

@@ -14,9 +14,8 @@ from tests.packaging.test_installed import run, wheel_from_sdist, write
 pytestmark = [pytest.mark.slow, pytest.mark.takes_long]
 
 PINS = {
-    "flask": ("flask==1.1.4", "jinja2==2.11.3", "markupsafe==2.0.1", "cryptography==3.4.8", "pytest"),
-    "pytest7": ("pytest==7.4.4", "urllib3==1.26.18"),
-    "asyncio": ("pytest==8.3.5", "pytest-asyncio==0.24.0", "setuptools==69.5.1"),
+    "flask": ("flask==3.1.2", "jinja2==3.1.6", "cryptography==46.0.3", "pytest==9.0.0", "urllib3==2.5.0"),
+    "asyncio": ("pytest==9.0.1", "pytest-asyncio==1.3.0", "setuptools==80.9.0"),
 }
 
 PROJECT = {
@@ -125,7 +124,7 @@ def test_installation_changes_no_version_and_cutheal_works(
 def test_a_later_downgrade_of_pytest_affects_only_runs_that_use_cutheal(
     wheel: Path, pytester: pytest.Pytester, tmp_path: Path
 ) -> None:
-    python = environment_with(tmp_path / "venv", "pytest==6.2.5", "pluggy==0.13.1")
+    python = environment_with(tmp_path / "venv", "pytest==8.4.2")
     pip(python, "install", "--no-compile", "--no-deps", str(wheel))
     marked = "import pytest\n@pytest.mark.sweep_fault('reset', at='shop.py::status')\ndef test_marked(): pass"
     write(pytester.path, PROJECT | {"test_marked.py": marked})
@@ -133,4 +132,4 @@ def test_a_later_downgrade_of_pytest_affects_only_runs_that_use_cutheal(
         python, "-m", "pytest", "--assert=plain", "test_plain.py", "test_link.py", "test_marked.py"
     )
     result.assert_outcomes(passed=1, errors=2)
-    result.stdout.fnmatch_lines(["cutheal * pytest 7.4 * 6.2.5 *"] * 2)
+    result.stdout.fnmatch_lines(["cutheal * pytest 9.0 * 8.4.2 *"] * 2)

@@ -80,7 +80,6 @@ def test_a_request_received_before_sigterm_gets_its_response(cluster_factory):
 
 @pytest.mark.parametrize("program", [APP, Nodecore()], ids=["Wsgi", "nodecore"])
 def test_a_connection_that_was_reset_before_it_was_accepted_is_closed(cluster_factory, program):
-    """waitress before 3.0.1 keeps such a connection, and polls it in a busy loop (CVE-2024-49769)."""
     cluster = cluster_factory(program=program, nodes=1)
     (node,) = cluster.nodes
     process = psutil.Process(node.process.pid)
@@ -98,7 +97,7 @@ def test_a_connection_that_was_reset_before_it_was_accepted_is_closed(cluster_fa
     wait_for("the reset connections to be closed", process.num_fds, lambda count: count <= open_max, REAL_S)
 
 
-def make_inspector(_node):
+def make_inspector(_node: OnlyForTypeCheckers):  # noqa: F821 - cutheal must not evaluate an annotation
     """Report a request's headers and size. `/stuck` never returns."""
 
     def app(environ, start_response):

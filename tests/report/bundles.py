@@ -92,20 +92,20 @@ def stale_read(clients: int = 1, rounds: int = 1) -> list[dict[str, object]]:
 # ---- opening a report, and waiting for it to render ----
 
 
-def opened(page: "Page", directory: Path) -> None:
+def opened(page: Page, directory: Path) -> None:
     page.goto(write_page(build_document(directory), directory).as_uri())
     page.wait_for_selector("#timeline[data-arrows]")
 
 
-def drawn(page: "Page", what: str, expected: int) -> None:
+def drawn(page: Page, what: str, expected: int) -> None:
     page.wait_for_selector(f"#timeline[data-{what}='{expected}']")
 
 
-def listed(page: "Page", expected: int) -> None:
+def listed(page: Page, expected: int) -> None:
     page.wait_for_selector(f"#list[data-lines='{expected}']")
 
 
-def button_places(page: "Page", within: str) -> dict[str, list[float]]:
+def button_places(page: Page, within: str) -> dict[str, list[float]]:
     """Return the rectangle of each visible button in some elements, in the coordinates of the document."""
     script = """(buttons) => Object.fromEntries(buttons.map((button) => {
       const { x, y, width, height } = button.getBoundingClientRect();

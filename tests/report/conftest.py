@@ -17,7 +17,7 @@ PLAIN = ("--no-sandbox", "--disable-gpu", "--disable-software-rasterizer")
 
 
 @pytest.fixture(scope="module")
-def tab() -> Iterator[tuple["Page", list[str]]]:
+def tab() -> Iterator[tuple[Page, list[str]]]:
     """Yield one browser tab and its errors. It is shared, because starting one takes as long as a test."""
     if FOUND is None:
         pytest.skip("no chromium on PATH (apt install chromium)")
@@ -37,7 +37,7 @@ def tab() -> Iterator[tuple["Page", list[str]]]:
 
 
 @pytest.fixture
-def page(tab: tuple["Page", list[str]]) -> Iterator["Page"]:
+def page(tab: tuple[Page, list[str]]) -> Iterator[Page]:
     """Yield a page on which any console message or network request fails the test."""
     opened, errors = tab
     opened.set_viewport_size({"width": 1280, "height": 800})

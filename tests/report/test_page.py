@@ -24,7 +24,7 @@ ROW_VISIBILITY = (
 )
 
 
-def test_each_message_is_an_arrow_and_responses_can_be_hidden(page: "Page", tmp_path: Path) -> None:
+def test_each_message_is_an_arrow_and_responses_can_be_hidden(page: Page, tmp_path: Path) -> None:
     names = [f"s{number}" for number in range(1, 6)]
     pairs = [(source, target) for source in names for target in names if source != target]
     calls: list[Call] = [(index / 10, index / 10 + 0.05, *pair) for index, pair in enumerate(pairs)]
@@ -36,12 +36,12 @@ def test_each_message_is_an_arrow_and_responses_can_be_hidden(page: "Page", tmp_
     drawn(page, "arrows", len(pairs) + 5)
 
 
-def test_without_faults_the_report_opens_at_the_last_log_lines(page: "Page", tmp_path: Path) -> None:
+def test_without_faults_the_report_opens_at_the_last_log_lines(page: Page, tmp_path: Path) -> None:
     opened(page, write_bundle(tmp_path, nodes=("web", "db"), faults=()))
     listed(page, 3)
 
 
-def test_the_summary_does_not_count_the_faults_of_earlier_tests(page: "Page", tmp_path: Path) -> None:
+def test_the_summary_does_not_count_the_faults_of_earlier_tests(page: Page, tmp_path: Path) -> None:
     """An earlier test has paused s2, and has isolated s3 for a while."""
     earlier = Span("isolate s3 (blackhole)", BEGIN, BEGIN + S)
     own = Span("isolate s1 (blackhole)", BEGIN + 3 * S, BEGIN + 4 * S)
@@ -51,7 +51,7 @@ def test_the_summary_does_not_count_the_faults_of_earlier_tests(page: "Page", tm
     assert "3 nodes, 1 fault" in page.inner_text("#summary")
 
 
-def test_untrusted_text_is_never_interpreted(page: "Page", tmp_path: Path) -> None:
+def test_untrusted_text_is_never_interpreted(page: Page, tmp_path: Path) -> None:
     events = [event | {"key": UNTRUSTED} for event in stale_read(rounds=2)]
     write_bundle(tmp_path, events=events, error=f"def test_cut():\nE   {UNTRUSTED}\n")
     (tmp_path / "s1.log").write_text(f"{UNTRUSTED}\n")
@@ -67,7 +67,7 @@ def test_untrusted_text_is_never_interpreted(page: "Page", tmp_path: Path) -> No
     assert page.locator("h1 b, #list span b, #detail b, #findings b").count() == 0
 
 
-def test_keys_navigate_zoom_and_search_and_the_url_restores_the_view(page: "Page", tmp_path: Path) -> None:
+def test_keys_navigate_zoom_and_search_and_the_url_restores_the_view(page: Page, tmp_path: Path) -> None:
     opened(page, write_bundle(tmp_path, events=stale_read(clients=3, rounds=20)))
     page.keyboard.press("0")
     drawn(page, "operations", 63)
@@ -106,7 +106,7 @@ def test_keys_navigate_zoom_and_search_and_the_url_restores_the_view(page: "Page
     assert page.get_attribute("#timeline", "data-operations") == drawn_then
 
 
-def test_a_narrow_screen_needs_no_horizontal_scrolling(page: "Page", tmp_path: Path) -> None:
+def test_a_narrow_screen_needs_no_horizontal_scrolling(page: Page, tmp_path: Path) -> None:
     page.set_viewport_size({"width": 390, "height": 800})
     events, error = stale_read(clients=10, rounds=999), f"E   {'long ' * 200}"
     opened(page, write_bundle(tmp_path, events=events, error=error, code=CODE))
@@ -132,7 +132,7 @@ LOAD = {
 }
 
 
-def test_load_results_are_rendered_with_charts_and_faults(page: "Page", tmp_path: Path) -> None:
+def test_load_results_are_rendered_with_charts_and_faults(page: Page, tmp_path: Path) -> None:
     figures = tmp_path / "loads.json"
     figures.write_text(json.dumps({"format": FORMAT, "conditions": {}, "loads": [LOAD]}))
     assert cli.main(["report", str(figures)]) == 0
@@ -146,7 +146,7 @@ def test_load_results_are_rendered_with_charts_and_faults(page: "Page", tmp_path
 CODE = CodeExcerpt(file="test_a.py", first_line=7, failed=8, lines=("with cut:", "    assert s1 == s2", ""))
 
 
-def test_the_report_opens_at_the_failure_with_its_fault_and_source_line(page: "Page", tmp_path: Path) -> None:
+def test_the_report_opens_at_the_failure_with_its_fault_and_source_line(page: Page, tmp_path: Path) -> None:
     faults = [
         Span(f"cut s1 -> s2 (slow({ms}))", BEGIN + ms * S // 100, BEGIN + (ms + 1) * S // 100)
         for ms in range(800)
@@ -159,9 +159,7 @@ def test_the_report_opens_at_the_failure_with_its_fault_and_source_line(page: "P
     assert 1 < int(page.get_attribute("#timeline", "data-faults") or 0) <= 60
 
 
-def test_operations_and_the_linearization_are_text_and_keyboard_navigable(
-    page: "Page", tmp_path: Path
-) -> None:
+def test_operations_and_the_linearization_are_text_and_keyboard_navigable(page: Page, tmp_path: Path) -> None:
     opened(page, write_bundle(tmp_path, events=stale_read(rounds=3)))
     page.click("#detail summary")
     steps = page.locator("#detail ol:not(.moments) li").all_inner_texts()
@@ -181,7 +179,7 @@ def test_operations_and_the_linearization_are_text_and_keyboard_navigable(
     assert len(set(texts)) == 4
 
 
-def test_the_list_shows_only_the_events_in_view(page: "Page", tmp_path: Path) -> None:
+def test_the_list_shows_only_the_events_in_view(page: Page, tmp_path: Path) -> None:
     """An operation that never completed is drawn in every later view."""
     call = {"type": "invoke", "f": "write", "key": "a", "value": 1}
     events = [call | {"process": s, "time_ns": BEGIN + s * S} for s in (1, 6)]
@@ -195,7 +193,7 @@ def test_the_list_shows_only_the_events_in_view(page: "Page", tmp_path: Path) ->
 
 
 def test_printing_shows_all_lanes_and_simultaneous_faults_get_their_own_rows(
-    page: "Page", tmp_path: Path
+    page: Page, tmp_path: Path
 ) -> None:
     lost = [Span(f"s{node} lost its power: 1 write lost", BEGIN + S, BEGIN + S) for node in (1, 2, 3)]
     cuts = [Span("isolate s1 (hold)", BEGIN + at * S, BEGIN + (at + 1) * S) for at in (3, 4)]
@@ -225,7 +223,7 @@ def luminance(color: str) -> float:
     return 0.2126 * linear[0] + 0.7152 * linear[1] + 0.0722 * linear[2]
 
 
-def test_text_contrast_meets_wcag_aa_in_both_themes(page: "Page", tmp_path: Path) -> None:
+def test_text_contrast_meets_wcag_aa_in_both_themes(page: Page, tmp_path: Path) -> None:
     opened(page, write_bundle(tmp_path))
     warn = "getComputedStyle(document.documentElement).getPropertyValue('--warn').trim()"
     for _ in range(2):
@@ -241,7 +239,7 @@ def test_text_contrast_meets_wcag_aa_in_both_themes(page: "Page", tmp_path: Path
 # ---- row filters and measurements ----
 
 
-def test_rows_can_be_isolated_and_hidden_by_click_and_key(page: "Page", tmp_path: Path) -> None:
+def test_rows_can_be_isolated_and_hidden_by_click_and_key(page: Page, tmp_path: Path) -> None:
     calls: list[Call] = [(0.5, 0.75, "s1", "s2"), (0.5, 0.75, "s2", "s3"), (2.5, None, "s1", "s3")]
     opened(page, write_bundle(tmp_path, calls=calls, events=stale_read(rounds=2)))
     page.keyboard.press("0")
@@ -258,7 +256,7 @@ def test_rows_can_be_isolated_and_hidden_by_click_and_key(page: "Page", tmp_path
     drawn(page, "arrows", 5)
 
 
-def test_the_url_restores_row_filters_selection_and_measurement(page: "Page", tmp_path: Path) -> None:
+def test_the_url_restores_row_filters_selection_and_measurement(page: Page, tmp_path: Path) -> None:
     opened(page, write_bundle(tmp_path, events=stale_read(clients=2, rounds=2)))
     page.keyboard.press("Escape")
     page.click("#names [data-row='client 0']")
@@ -276,9 +274,7 @@ def test_the_url_restores_row_filters_selection_and_measurement(page: "Page", tm
     assert [page.inner_text(entry) for entry in seen] == texts
 
 
-def test_the_faults_nodes_and_lost_write_are_visible_despite_many_clients(
-    page: "Page", tmp_path: Path
-) -> None:
+def test_the_faults_nodes_and_lost_write_are_visible_despite_many_clients(page: Page, tmp_path: Path) -> None:
     """All final reads share one row."""
     request = [*stale_read(clients=60, rounds=2), *last_reads(30)]
     opened(page, write_bundle(tmp_path, events=request))
@@ -289,7 +285,7 @@ def test_the_faults_nodes_and_lost_write_are_visible_despite_many_clients(
     assert page.evaluate("view.findingLabels.get(report.findings[0].gone)") == "write 1: lost"
 
 
-def test_nodes_and_clients_stay_in_view_despite_many_leader_terms(page: "Page", tmp_path: Path) -> None:
+def test_nodes_and_clients_stay_in_view_despite_many_leader_terms(page: Page, tmp_path: Path) -> None:
     """Lines without a timestamp that are written together make terms of no length."""
     write_bundle(tmp_path, events=stale_read(clients=3, rounds=2))
     for node in ("s1", "s2", "s3"):
@@ -310,7 +306,7 @@ def last_reads(count: int) -> list[dict[str, object]]:
     ]
 
 
-def test_each_group_that_elects_a_leader_has_its_own_row(page: "Page", tmp_path: Path) -> None:
+def test_each_group_that_elects_a_leader_has_its_own_row(page: Page, tmp_path: Path) -> None:
     directory = write_bundle(tmp_path, groups={"s1": "etcd", "s2": "pg", "s3": "pg"})
     for node in ("s1", "s2"):
         (directory / f"{node}.log").write_text("1970-01-01T00:00:05.500Z leads term 1\n")
@@ -321,14 +317,14 @@ def test_each_group_that_elects_a_leader_has_its_own_row(page: "Page", tmp_path:
 
 @pytest.mark.parametrize(("peers", "label"), [("s2 test", "s2"), ("test", "the servers in the test")])
 def test_an_isolated_node_is_not_said_to_be_cut_off_from_the_clients_of_the_test(
-    page: "Page", tmp_path: Path, peers: str, label: str
+    page: Page, tmp_path: Path, peers: str, label: str
 ) -> None:
     edges = tuple(edge for peer in peers.split() for edge in (("s1", peer), (peer, "s1")))
     opened(page, write_bundle(tmp_path, faults=[Span("isolate s1", BEGIN, cut="blackhole", edges=edges)]))
     assert page.evaluate("layout.cutOffs.find((span) => span.node === 's1').label") == f"cut off from {label}"
 
 
-def test_every_partitioned_endpoint_has_a_row_with_its_lost_peers(page: "Page", tmp_path: Path) -> None:
+def test_every_partitioned_endpoint_has_a_row_with_its_lost_peers(page: Page, tmp_path: Path) -> None:
     """Messages that were lost before the partition was verified lie under the pale start of its bar."""
     edges = tuple((entry, other) for entry in ("s3", "shop") for other in ("s1", "s2"))
     cut = Span(
@@ -347,9 +343,7 @@ def test_every_partitioned_endpoint_has_a_row_with_its_lost_peers(page: "Page", 
     assert page.evaluate("faults[0].requested <= messages[0].begin && messages[0].begin < faults[0].begin")
 
 
-def test_a_renumbered_client_is_labeled_with_its_lane_and_its_new_process(
-    page: "Page", tmp_path: Path
-) -> None:
+def test_a_renumbered_client_is_labeled_with_its_lane_and_its_new_process(page: Page, tmp_path: Path) -> None:
     request = {"f": "write", "key": "a", "value": 1}
     events = [
         request | {"process": process, "type": kind, "time_ns": BEGIN + at * S}
@@ -362,7 +356,7 @@ def test_a_renumbered_client_is_labeled_with_its_lane_and_its_new_process(
     assert page.locator("#names [data-row^='client']").count() == 1
 
 
-def test_the_help_dialog_lists_the_shortcuts(page: "Page", tmp_path: Path) -> None:
+def test_the_help_dialog_lists_the_shortcuts(page: Page, tmp_path: Path) -> None:
     opened(page, write_bundle(tmp_path))
     page.keyboard.press("?")
     assert "measure the time" in page.inner_text("#keys[open]")

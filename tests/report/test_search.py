@@ -17,7 +17,7 @@ TRACEBACK = f"Traceback (most recent call last):\n{FRAMES}    flush_ledger()\n{F
 
 
 @pytest.fixture
-def report(page: "Page", tmp_path: Path) -> "Page":
+def report(page: Page, tmp_path: Path) -> Page:
     """The report of a test with a traceback in a log, and with text in every other part."""
     edges = (("s1", "s3"), ("s3", "s1"))
     write_bundle(
@@ -48,7 +48,7 @@ def report(page: "Page", tmp_path: Path) -> "Page":
         pytest.param("rare", id="fact"),
     ],
 )
-def test_a_word_is_found_and_shown_in_the_list_and_in_the_details(report: "Page", words: str) -> None:
+def test_a_word_is_found_and_shown_in_the_list_and_in_the_details(report: Page, words: str) -> None:
     report.fill("#find", words)
     assert report.inner_text("#hits") == "1 found"
     word = words.rsplit(maxsplit=1)[-1].strip('"')
@@ -57,7 +57,7 @@ def test_a_word_is_found_and_shown_in_the_list_and_in_the_details(report: "Page"
     assert word in report.inner_text("#detail")
 
 
-def test_the_details_scroll_to_the_matching_line_of_a_long_traceback(report: "Page") -> None:
+def test_the_details_scroll_to_the_matching_line_of_a_long_traceback(report: Page) -> None:
     report.fill("#find", "flush_ledger")
     report.press("#find", "Enter")
     mark, pane = report.locator("#detail mark").bounding_box(), report.locator("#detail").bounding_box()
@@ -67,7 +67,7 @@ def test_the_details_scroll_to_the_matching_line_of_a_long_traceback(report: "Pa
 
 
 @pytest.mark.parametrize("width", [1280, 900, 390])
-def test_no_button_moves_during_a_search_a_measurement_or_a_filter(report: "Page", width: int) -> None:
+def test_no_button_moves_during_a_search_a_measurement_or_a_filter(report: Page, width: int) -> None:
     report.set_viewport_size({"width": width, "height": 800})
     places = button_places(report, "header, nav")
     report.fill("#find", "s")

@@ -14,7 +14,7 @@ from cutheal.version import __version__
 from tests.fixtures.conftest import InnerRun
 
 
-def run_python(*argv: str, directory: Path) -> "subprocess.CompletedProcess[str]":
+def run_python(*argv: str, directory: Path) -> subprocess.CompletedProcess[str]:
     """Run Python in a subprocess, because execnet leaks pipes, which would cause warnings in later tests."""
     return subprocess.run([sys.executable, *argv], cwd=directory, capture_output=True, text=True, check=False)
 

@@ -2,7 +2,6 @@
 
 python -m tests.systems.fetched servers LINK           fetches the servers, and links to `mongod`
 python -m tests.systems.fetched couchdb LINK           fetches CouchDB, and links to `couchdb`
-python -m tests.systems.fetched python LINK VERSION    fetches a Python, such as 3.13, and links to it
 """
 
 import sys
@@ -40,15 +39,9 @@ def fetch_couchdb() -> Path:
     return couchdb.cached() / "couchdb"
 
 
-def fetch_python(version: str) -> Path:
-    python = Download(name="Python", packages=["python"], numbers=tuple(map(int, version.split("."))))
-    python.fetch(print)
-    return python.cached().parent
-
-
 if __name__ == "__main__":
-    fetch = {"servers": fetch_servers, "couchdb": fetch_couchdb, "python": fetch_python}[sys.argv[1]]
-    target, link = fetch(*sys.argv[3:]), Path(sys.argv[2])
+    fetch = {"servers": fetch_servers, "couchdb": fetch_couchdb}[sys.argv[1]]
+    target, link = fetch(), Path(sys.argv[2])
     link.parent.mkdir(parents=True, exist_ok=True)
     link.unlink(missing_ok=True)
     link.symlink_to(target)

@@ -181,7 +181,7 @@ class Depot:
 
     queues: ClassVar[defaultdict[str, deque[Json]]] = defaultdict(deque)
     ids = count(1)
-    holders: ClassVar[dict[str, "Depot"]] = {}
+    holders: ClassVar[dict[str, Depot]] = {}
 
     def enqueue(self, key: str, value: Json) -> None:
         self.queues[key].append(value)

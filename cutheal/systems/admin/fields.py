@@ -2,11 +2,8 @@
 
 from collections.abc import Callable
 from io import BufferedRWPair, BytesIO
-from typing import TypeVar
 
 from cutheal.systems.admin.transport import receive, send
-
-T = TypeVar("T")
 
 
 def fields(**encoded: bytes) -> bytes:
@@ -72,7 +69,7 @@ class Reader(BytesIO):
         """Read a string, which is empty if it is null."""
         return self.read(max(0, self.int16())).decode()
 
-    def array(self, read_element: Callable[[], T]) -> list[T]:
+    def array[T](self, read_element: Callable[[], T]) -> list[T]:
         """Read an array."""
         return [read_element() for _ in range(self.int32())]
 

@@ -42,7 +42,7 @@ def run_tool(argv: Sequence[str], address: str, env: Mapping[str, str] | None = 
     return output
 
 
-def _wait_for_output(tool: "subprocess.Popen[str]", name: str, address: str) -> tuple[str, str]:
+def _wait_for_output(tool: subprocess.Popen[str], name: str, address: str) -> tuple[str, str]:
     """Return a tool's stdout and stderr, unless it sleeps for the whole timeout. Raises Unreachable.
 
     A tool sleeps while it waits for its server. On a slow machine, loading it and waiting for a CPU can take

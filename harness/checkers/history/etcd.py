@@ -36,7 +36,7 @@ def convert_record(record: Json) -> Iterator[Fields]:
     """
     try:
         yield from _convert(record)
-    except (KeyError, TypeError, AttributeError):
+    except KeyError, TypeError, AttributeError:
         excerpt = str(record)[:EXCERPT_LENGTH]
         raise BadOperation(f"expected an operation of etcd's robustness tests, got {excerpt!r}") from None
 

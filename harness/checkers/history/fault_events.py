@@ -7,7 +7,6 @@ two `info` events for every action of its nemesis, one before and one after. A s
 import math
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 import msgspec
 
@@ -18,8 +17,6 @@ from cutheal.harness.checkers.operation import BadOperation, Value, frozen
 from cutheal.harness.checkers.promises import DataLoss, Promises
 from cutheal.harness.faults.description_parser import fault_facts
 from cutheal.harness.faults.facts import FaultFacts
-
-T = TypeVar("T")
 
 _JEPSEN_ENDS = {"stop": "start", "start": "kill", "resume": "pause"}
 """Jepsen's actions, and the fault that each ends. In addition, `stop-X` ends `start-X`."""
@@ -95,7 +92,7 @@ def _facts_of(event: Mapping[str, Json]) -> FaultFacts | None:
     return _convert(FAULT, facts, FaultFacts) if isinstance(facts, dict) else None
 
 
-def _convert(name: str, value: Json, kind: type[T]) -> T:
+def _convert[T](name: str, value: Json, kind: type[T]) -> T:
     try:
         return msgspec.convert(value, kind)
     except (msgspec.ValidationError, ValueError) as error:

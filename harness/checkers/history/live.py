@@ -28,7 +28,7 @@ class LiveHistory(HistoryWriter):
             self.change_counts[event["key"]] += event["f"] != "read"
         self._builder.add_event({**event, "type": str(event["type"])})
 
-    def copy_until(self, source: "LiveHistory", real_ns: int, crash: str) -> None:
+    def copy_until(self, source: LiveHistory, real_ns: int, crash: str) -> None:
         """Begin this empty history with the events of another before an instant, at which all nodes crashed.
 
         The operations that were pending then become indeterminate, and the faults that were active end.

@@ -67,7 +67,7 @@ class OperationTable(Sequence[Operation]):
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, OperationTable | tuple):
             return NotImplemented
-        return len(self) == len(other) and all(map(eq, self, other))
+        return len(self) == len(other) and all(map(eq, self, other, strict=False))
 
     def __hash__(self) -> int:
         return hash(tuple(self))

@@ -71,7 +71,7 @@ class _Output(NamedTuple):
     text: str
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register the `check` subcommand."""
     parser = commands.add_parser(
         "check",
@@ -132,7 +132,7 @@ def _run(arguments: argparse.Namespace) -> int:
             f"{arguments.history}: out of memory; a history needs up to three times as much as its file"
         )
         return ExitCode.DIED
-    except (BadHistory, BrokenPipeError):
+    except BadHistory, BrokenPipeError:
         raise  # The CLI has an exit code for each of these.
     except Exception:  # noqa: BLE001 - the traceback is printed
         traceback.print_exc()

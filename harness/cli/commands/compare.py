@@ -24,7 +24,7 @@ CONSOLE_WIDTH = 160
 JsonObject = Mapping[str, Any]
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register the `compare` command."""
     parser = commands.add_parser("compare", help="compare the load test results of two runs")
     parser.add_argument("before", type=Path, metavar="BEFORE", help="--load-json file of the earlier run")

@@ -43,7 +43,7 @@ DEFAULT_VERIFY_BY = "versions"
 BROWSER_TIMEOUT_REAL_S = 3600.0
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register `cutheal demo`."""
     parser = commands.add_parser(
         "demo",

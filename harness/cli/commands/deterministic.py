@@ -18,7 +18,7 @@ from cutheal.harness.machine.deterministic.kernel import (
 ELF_MAGIC = b"\x7fELF"
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Add the `deterministic` command, with its subcommands `install` and `which`."""
     parser = commands.add_parser("deterministic", help="install or locate the kernel for deterministic runs")
     parser.set_defaults(run=_run)

@@ -36,7 +36,7 @@ from cutheal.harness.search.time_limits import DEFAULT_BUDGET_REAL_S, TimeLimits
 from cutheal.output.excerpt import pluralize
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register the `explore` subcommand."""
     parser = commands.add_parser(
         "explore",

@@ -43,7 +43,7 @@ STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGCHLD)
 """The signals that end the wait for Toxiproxy. They stay blocked until `sigwait`, so that none is missed."""
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register `cutheal links serve`."""
     parser = commands.add_parser(
         "links",
@@ -127,7 +127,7 @@ def _prepare_child() -> None:
     arm_parent_death()
 
 
-def _raise_if_exited(server: "subprocess.Popen[bytes]") -> None:
+def _raise_if_exited(server: subprocess.Popen[bytes]) -> None:
     if server.poll() is not None:
         raise LinkServerDied(f"Toxiproxy (pid {server.pid}) exited with status {server.returncode}")
 

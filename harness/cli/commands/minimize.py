@@ -44,7 +44,7 @@ MAX_MEASURED_TESTS = 3
 """If the smallest test does not fail often enough, its predecessors are measured, up to this many in all."""
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register the `minimize` subcommand."""
     description = (
         "Search for the fewest faults, nodes and rounds with which the test of a bundle still fails for the "
@@ -115,7 +115,7 @@ def _minimize(arguments: argparse.Namespace, case: ReplayCase) -> int:
             progress.log(f"cutheal: {error}")
             progress.log(_reproduction_line(oracle.reproductions))
             return ExitCode.INCONCLUSIVE
-        except (KeyboardInterrupt, CannotRun):
+        except KeyboardInterrupt, CannotRun:
             progress.log(_reproduction_line(oracle.reproductions))
             raise
     if not result.tests:

@@ -31,7 +31,7 @@ from cutheal.harness.search.set_aside import SetAside, set_aside_lines
 DEFAULT_RUNS = 20
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register the `replay` subcommand."""
     parser = commands.add_parser(
         "replay",

@@ -15,7 +15,7 @@ from cutheal.harness.report.document import build_document
 from cutheal.harness.report.page import write_page
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register the `report` subcommand."""
     parser = commands.add_parser(
         "report",

@@ -46,7 +46,7 @@ class _Detection(NamedTuple):
     reason: str
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register the `sensitivity` subcommand."""
     parser = commands.add_parser(
         "sensitivity",

@@ -68,7 +68,7 @@ def install_from(source: str, sha256: str) -> Path:
     return target
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register `cutheal toxiproxy install` and `cutheal toxiproxy which`."""
     parser = commands.add_parser(
         "toxiproxy",

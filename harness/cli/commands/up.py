@@ -40,7 +40,7 @@ AGENTS_MAX = 1000
 """There is a limit because each agent is a process."""
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register the `up` subcommand."""
     parser = commands.add_parser(
         "up",
@@ -143,7 +143,7 @@ def _system_keywords(arguments: argparse.Namespace) -> dict[str, object]:
     return {name: value for name, value in given.items() if value is not None}
 
 
-def _system_named(files: Sequence[str]) -> "type[ReadyMade] | None":
+def _system_named(files: Sequence[str]) -> type[ReadyMade] | None:
     """Return the ready-made system that the only argument names, as `redis-sentinel` or `RedisSentinel`."""
     if len(files) != 1 or not re.fullmatch(r"[\w-]+", files[0]) or Path(files[0]).is_file():
         return None

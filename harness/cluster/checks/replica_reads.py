@@ -127,7 +127,7 @@ class ReplicaReads:
                 further, has_succeeded = self._write_and_delete(
                     replicas, keys if needs_setup else _further_keys(keys[0]), nodes
                 )
-        except (NodeDied, WorkloadStuck):
+        except NodeDied, WorkloadStuck:
             raise
         except Exception as error:  # noqa: BLE001 - the test's functions may know only its own keys
             return self._delete_and_restore(keys, nodes, f"a further key could not be tried: {error!r}")

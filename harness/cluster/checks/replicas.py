@@ -7,7 +7,6 @@ from contextvars import copy_context
 from functools import partial
 from itertools import count
 from threading import current_thread
-from typing import TypeVar
 
 from cutheal.harness.checkers.history import Call, HistoryWriter, Json, Kind
 from cutheal.harness.checkers.operation import FINAL_READ_PREFIX, SCRIPTED_PREFIX, Value, frozen
@@ -23,7 +22,6 @@ from cutheal.output.stacks import describe_blocked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-T = TypeVar("T")
 
 CONFIRMING_READS = 3
 """Another thread may talk to a node during one read, so that node has to answer these further ones too."""
@@ -111,15 +109,15 @@ class Replicas:
             self.errors.pop(name, None)
             self.stand_ins.pop(name, None)
 
-    def for_thread(self, number: int) -> "Replicas":
+    def for_thread(self, number: int) -> Replicas:
         """Return new clients for another thread, which has to create and close them."""
         return Replicas(self._nodes, self._make_client, self._writer, process_suffix=f"-{number}")
 
-    def with_writer(self, writer: HistoryWriter) -> "Replicas":
+    def with_writer(self, writer: HistoryWriter) -> Replicas:
         """Return new clients for this thread, which record in another history."""
         return Replicas(self._nodes, self._make_client, writer, in_parallel=self.can_call_in_parallel)
 
-    def guarded(self, name: str, function: Callable[[], T]) -> T:
+    def guarded[T](self, name: str, function: Callable[[], T]) -> T:
         """Call a function of the test. Raises WorkloadStuck if it does not return."""
         try:
             return self._calls.call(function)
@@ -129,7 +127,7 @@ class Replicas:
                 f"It was {describe_blocked(blocked.stack)}"
             ) from None
 
-    def on_each(self, functions: Mapping[str, Callable[[], T]], name: str) -> dict[str, T]:
+    def on_each[T](self, functions: Mapping[str, Callable[[], T]], name: str) -> dict[str, T]:
         """Call a function of the test for each node, as `guarded` does, and return the results by node."""
         return {node: self.guarded(f"{name} on {node}", function) for node, function in functions.items()}
 

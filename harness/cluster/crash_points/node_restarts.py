@@ -3,7 +3,6 @@
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from graphlib import TopologicalSorter
-from typing import TypeVar
 
 from cutheal.execution.ctrl_c import interrupt_deferred
 from cutheal.harness.cluster.nodes.node import Node
@@ -17,8 +16,6 @@ from cutheal.harness.plan.node_spec import NodeSpec
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
-
-T = TypeVar("T")
 
 
 def require_own_disks(cluster: ClusterParts, call: str) -> None:
@@ -37,7 +34,7 @@ def require_own_disks(cluster: ClusterParts, call: str) -> None:
             )
 
 
-def in_parallel(action: Callable[[Node], T], nodes: Sequence[Node]) -> list[T]:
+def in_parallel[T](action: Callable[[Node], T], nodes: Sequence[Node]) -> list[T]:
     """Call a function that waits for a node's disk, for all nodes at once."""
     with interrupt_deferred(), ThreadPoolExecutor(len(nodes), thread_name_prefix="cutheal-disks") as pool:
         return list(pool.map(action, nodes))

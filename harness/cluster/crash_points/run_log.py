@@ -16,7 +16,7 @@ class CrashPointRuns(Feature):
     def __init__(self) -> None:
         self.runs: list[CrashPointRun] = []
 
-    def restored_since(self, since: float) -> "CrashPointRun | None":
+    def restored_since(self, since: float) -> CrashPointRun | None:
         """Return the run from whose crash point the nodes were last started, after a CLOCK_MONOTONIC time."""
         return next((run for run in reversed(self.runs) if run.current and run.restored_at >= since), None)
 

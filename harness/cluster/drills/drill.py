@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from typing import TypeVar, cast
+from typing import cast
 
 from cutheal.execution.clock import monotonic
 from cutheal.execution.coroutines import running_loop, wait_in_thread
@@ -46,7 +46,6 @@ from cutheal.outcomes.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-T = TypeVar("T")
 
 LAST_CALL_REAL_S = 1.0
 """After a failure, a call gets this long to end by itself, which leaves its client in a better state."""
@@ -192,7 +191,7 @@ class Drill:
         self._parts.features[Drills].records.append(record)
         self._parts.result_rows.append(records.row_of(record))
 
-    def _attempt(self, step: Callable[[], T]) -> T | None:
+    def _attempt[T](self, step: Callable[[], T]) -> T | None:
         try:
             return self._conductor.call(step)
         except BaseException as error:  # noqa: BLE001 - it is raised in the test's thread

@@ -1,6 +1,7 @@
 """The arguments of a drill. A wrong one gets one line, before any fault."""
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from math import inf
@@ -88,8 +89,8 @@ def _check_functions(operation: object, done: object) -> None:
 
 def _accepts(function: Callable[..., object], *arguments: object) -> bool:
     try:
-        signature = inspect.signature(function, follow_wrapped=False)
-    except (TypeError, ValueError):  # Some functions in C have none, and their first call decides.
+        signature = inspect.signature(function, follow_wrapped=False, annotation_format=Format.FORWARDREF)
+    except TypeError, ValueError:  # Some functions in C have none, and their first call decides.
         return True
     try:
         signature.bind(*arguments)

@@ -6,7 +6,7 @@ from cutheal.harness.cluster.leaders.leader_finder import AmbiguousLeader, Leade
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults.commands import Restart, Resume, Terminate
 from cutheal.harness.faults.model import Fault
-from cutheal.harness.faults.operation import ClusterCommand, Command
+from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, check_roles, roles_of
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
@@ -70,7 +70,9 @@ class CommandRoles:
         self._stopped: list[tuple[str, str]] = []
         """The role and the name of each node that a command has stopped by its role, oldest first."""
 
-    def resolve(self, command: Command) -> tuple[Command, dict[str, tuple[str, ...]]]:
+    def resolve[Command: ClusterCommand](
+        self, command: Command
+    ) -> tuple[Command, dict[str, tuple[str, ...]]]:
         """Return a command with names in place of its roles, and the nodes that each role stood for.
 
         Raises:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from msgspec import ValidationError, convert
+from msgspec import convert
 from msgspec.structs import replace
 
 from cutheal.harness.cluster.nemesis.applied_faults import applied_schedule
@@ -97,10 +97,7 @@ class NemesisFactory:
             faults = self._supported_kinds(targets, quorum=quorum)
         elif BLOCKS.request.faults:
             faults = BLOCKS.request.faults
-        try:
-            schedule = convert(schedule, Schedule | None)  # This rejects any value that is not a schedule.
-        except ValidationError as error:
-            raise schedules.as_value_error(error) from None
+        schedule = convert(schedule, Schedule | None)  # This rejects any value that is not a schedule.
         new_programs = plan_upgrades(self._cluster.nodes, upgrade_to)
         if faults is None:
             kinds = self._default_kinds(targets, quorum=quorum)

@@ -74,7 +74,7 @@ class NemesisBlocks:
         self._schedules = iter(request.schedules or ())
         self._random = None if request.seed is None else Random(request.seed)
 
-    def enter(self, block: "Nemesis") -> None:
+    def enter(self, block: Nemesis) -> None:
         """Record that a block starts, and replace its schedule if the request says so."""
         requested = next(self._schedules, None)
         if requested is not None:
@@ -390,7 +390,7 @@ class Nemesis(ThreadedAsyncContext):
         for name in names:
             self._node(name).restart()
 
-    def _node(self, name: str) -> "Node":
+    def _node(self, name: str) -> Node:
         """Return a node, or a client, which can be killed and paused as well."""
         return cast("Node", self._cluster.deployment[name])
 
@@ -436,7 +436,7 @@ def _restart_rank(fault: Fault) -> tuple[bool, bool]:
     return fault.ends_with_restart(), isinstance(fault, CorruptFiles)
 
 
-def _restart_corrupted(node: "Node") -> None:
+def _restart_corrupted(node: Node) -> None:
     """Restart a node on corrupted files. If it rightly refuses them, restore them and try again."""
     try:
         node.restart()

@@ -47,7 +47,7 @@ class NodeClock:
     node: str
     on_fault: FaultCallback
     disk_at_full_speed: Callable[[], AbstractContextManager[None]]
-    cluster_time: "ClusterTime | None"
+    cluster_time: ClusterTime | None
 
     def __post_init__(self) -> None:
         self._faults: list[tuple[ClockFault, int]] = []

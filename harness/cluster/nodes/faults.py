@@ -159,7 +159,7 @@ class NodeFaults:
         with self._restarts.held():
             return node.clock.add_skew(node.process, wrong)
 
-    def disk(self) -> "NodeDisk":
+    def disk(self) -> NodeDisk:
         """Return the node's disk, for the caller to inject faults."""
         node = self._node
         self._check_not_removed()
@@ -178,7 +178,7 @@ class NodeFaults:
         node.disturbed = True  # We cannot see what the caller does with it.
         return node.disk
 
-    def lose_power(self, seed: int | None = None) -> "LostPower":
+    def lose_power(self, seed: int | None = None) -> LostPower:
         """Stop the node instantly, and discard every write that it made since the file's last sync."""
         node = self._node
         self.check_power(seed)

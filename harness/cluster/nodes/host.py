@@ -29,7 +29,7 @@ class Host:
     def __init__(
         self,
         name: str,
-        hosts: "lazy_types.Hosts",
+        hosts: lazy_types.Hosts,
         launcher: Launcher,
         directory: Path,
         node: Node | None = None,
@@ -47,7 +47,7 @@ class Host:
     def __repr__(self) -> str:
         return f"<host {self.name} {self.address}>"
 
-    def run(self, argv: Sequence[str], *, within_real_s: float = 30.0) -> "CompletedProcess[str]":
+    def run(self, argv: Sequence[str], *, within_real_s: float = 30.0) -> CompletedProcess[str]:
         """Run a command on the host, and wait for it. The result's `stdout` includes its standard error.
 
         On a node's host, the command sees the node's simulated disk, and its `private_tmp`.

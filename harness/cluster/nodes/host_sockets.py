@@ -20,14 +20,13 @@ from contextvars import ContextVar
 from functools import cache
 from traceback import walk_stack
 from types import FunctionType, ModuleType
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 from weakref import WeakSet, WeakValueDictionary
 
 if TYPE_CHECKING:
     from cutheal.harness.network.namespaces.hosts.bypass import EnterBlock
     from cutheal.harness.network.namespaces.hosts.hosts import Hosts
 
-T = TypeVar("T")
 
 PARTS_DEPTH = 3
 """How many references away from a client its parts are, such as the connection pool of a wrapped client."""
@@ -48,9 +47,9 @@ API_HOLDERS: WeakSet[ApiHolder] = WeakSet()
 
 
 class _Entered(NamedTuple):
-    hosts: "Hosts"
+    hosts: Hosts
     name: str
-    visit: "EnterBlock"
+    visit: EnterBlock
 
 
 class _ThreadState(threading.local):
@@ -61,11 +60,11 @@ _THREAD = _ThreadState()
 _IS_OBSERVING: ContextVar[bool] = ContextVar("is_observing", default=False)
 _PLACED_SOCKETS: WeakSet[socket.socket] = WeakSet()
 """The sockets that are already in the right namespace."""
-_ENTERED_NETWORKS: "WeakValueDictionary[int, Hosts]" = WeakValueDictionary()
+_ENTERED_NETWORKS: WeakValueDictionary[int, Hosts] = WeakValueDictionary()
 """The networks in which some thread has entered a host."""
 
 
-def enter_host(hosts: "Hosts", name: str) -> AbstractContextManager[object]:
+def enter_host(hosts: Hosts, name: str) -> AbstractContextManager[object]:
     """Make this thread connect from a host at once, and return a context manager that undoes that."""
     _patch_sockets()
     restore = ExitStack()
@@ -77,7 +76,7 @@ def enter_host(hosts: "Hosts", name: str) -> AbstractContextManager[object]:
     return restore
 
 
-def from_this_host(function: Callable[[], T]) -> Callable[[], T]:
+def from_this_host[T](function: Callable[[], T]) -> Callable[[], T]:
     """Wrap the function of another thread, so that it connects from the host that this thread has entered."""
     entered = _THREAD.entered
 
@@ -155,7 +154,7 @@ def _move_socket(entered: _Entered, own: socket.socket, to: Any) -> bool:
     return True
 
 
-def place_socket(hosts: "Hosts", name: str, own: socket.socket) -> None:
+def place_socket(hosts: Hosts, name: str, own: socket.socket) -> None:
     """Swap the descriptor of an unconnected socket for one that was created inside a host."""
     descriptor = hosts.socket(name, own.family, own.type, own.proto)
     timeout = own.gettimeout()

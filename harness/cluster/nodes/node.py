@@ -336,7 +336,7 @@ class Node(NodecoreNodeMembers):
         return self.injector.skew_clock(wrong)
 
     @property
-    def disk(self) -> "lazy_types.NodeDisk":
+    def disk(self) -> lazy_types.NodeDisk:
         """The simulated disk that holds `data_dir`, with methods that inject disk faults.
 
         Example:
@@ -349,11 +349,11 @@ class Node(NodecoreNodeMembers):
         return self.injector.disk()
 
     @disk.setter
-    def disk(self, disk: "lazy_types.NodeDisk") -> None:
+    def disk(self, disk: lazy_types.NodeDisk) -> None:
         self.state.disk = disk
         disk.is_down = lambda: self.condition not in UP
 
-    def lose_power(self, seed: int | None = None) -> "lazy_types.LostPower":
+    def lose_power(self, seed: int | None = None) -> lazy_types.LostPower:
         """Stop the node instantly, and discard every write that it made since the file's last sync.
 
         In namespace mode the node sends no FIN or RST, and its host stays silent until `restart`.

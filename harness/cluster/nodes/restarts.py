@@ -20,7 +20,7 @@ from cutheal.harness.machine.processes import Exit, Process, ProcessDied
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.sockets.ports import accepts
 from cutheal.harness.machine.waits.waiting import WaitTimeout
-from cutheal.harness.plan.node_spec import NodeSpec  # noqa: TC001
+from cutheal.harness.plan.node_spec import NodeSpec
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -142,7 +142,7 @@ class NodeRestarts:
         process = self._node.process
         try:
             yield
-        except (ProcessDied, EngineRefused):
+        except ProcessDied, EngineRefused:
             if self.is_active:
                 with suppress(WaitTimeout):  # An engine refuses a signal before it reports the exit.
                     process.wait(EXIT_REAL_S)

@@ -4,7 +4,6 @@ A readiness check yields a `View` of the node's state, or a string that says why
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from cutheal.execution.clock import monotonic
 from cutheal.harness.cluster.nodes.addresses import wrong_address_hint
@@ -15,8 +14,6 @@ from cutheal.harness.plan.cluster_plan import ClusterPlan
 from cutheal.harness.plan.node_spec import NodeSpec
 from cutheal.harness.programs.protocol import Rejection, View
 from cutheal.output.excerpt import LINE_CHARS_MAX, excerpt, excerpt_of_lines
-
-T = TypeVar("T")
 
 READY_WITHIN_S = 200.0
 """The scaled seconds that a node has to start, unless its program sets a limit."""
@@ -32,7 +29,7 @@ def boot_timeout_s(nodes: NodeSpec | ClusterPlan, time_scale: float) -> float:
     return READY_WITHIN_S if nodes.boot_real_s is None else nodes.boot_real_s / time_scale
 
 
-def with_progress(
+def with_progress[T](
     is_ready: Callable[[T], bool],
     goal: str,
     describe: Callable[[T], str],

@@ -26,7 +26,7 @@ class Aging:
     A worker of `fixtures.replays` sets it for a run, and the cluster pool then ages the cluster to match.
     """
 
-    age_to_reproduce: "ClusterAge | None" = None
+    age_to_reproduce: ClusterAge | None = None
 
 
 AGING = Aging()

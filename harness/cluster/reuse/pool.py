@@ -33,7 +33,7 @@ class PooledCluster:
     """Everything about a cluster that outlives the `Cluster` object of one test."""
 
     deployment: Deployment
-    reset: "ClusterReset | SearchReuse"
+    reset: ClusterReset | SearchReuse
     mode: RunMode
     keys: CheckedKeys
     release: ExitStack
@@ -65,7 +65,7 @@ class ClusterPool:
 
     def choose_reset(
         self, deployment: Deployment, views: Mapping[str, View], boot_real_s: float, keys: CheckedKeys
-    ) -> "ClusterReset | SearchReuse":
+    ) -> ClusterReset | SearchReuse:
         """Return the strategy that will prepare a newly started cluster for the next test."""
         if not self._accepts_unreset_cluster or _resets_quickly(deployment.plan):
             return ClusterReset(deployment, views, keys)

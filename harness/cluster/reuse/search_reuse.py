@@ -54,7 +54,7 @@ _REUSE_ERRORS = (
 _EARLIER_RUNS: WeakKeyDictionary[Deployment, list[EarlierRun]] = WeakKeyDictionary()
 
 
-def age_of(cluster: "Cluster") -> ClusterAge | None:
+def age_of(cluster: Cluster) -> ClusterAge | None:
     """Return how a cluster differs from a new one because of a search, or None if it does not."""
     deployment = cluster.parts.deployment
     return age_or_none(tuple(_EARLIER_RUNS.get(deployment, ())), cluster.parts.mode.speedup)

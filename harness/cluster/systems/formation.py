@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
 
 from cutheal.execution.coroutines import resolve_awaitable
 from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder
@@ -16,8 +15,6 @@ from cutheal.harness.programs.protocol import ProgramError
 from cutheal.outcomes.verdicts import Case, Observations
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
-
-T = TypeVar("T")
 
 
 class NotYet(Exception):
@@ -114,7 +111,7 @@ class Formation:
             raise NotYet(f"there is no leader{survey.details}")
         return running[survey.leader]
 
-    def _call(self, method: Callable[[], T]) -> T:
+    def _call[T](self, method: Callable[[], T]) -> T:
         """Call a method of the system. A node that does not respond is a reason to call it again."""
         try:
             with outside_hosts(), maintenance():

@@ -29,7 +29,7 @@ class RunningSystem:
     """
 
     def __init__(
-        self, cluster: ClusterParts, part: Part, check: Callable[..., "lazy_types.CheckedWorkload"]
+        self, cluster: ClusterParts, part: Part, check: Callable[..., lazy_types.CheckedWorkload]
     ) -> None:
         self._cluster = cluster
         self._first_part = part
@@ -175,7 +175,7 @@ class RunningSystem:
             raise ValueError(f"expected a node of {self._part}, got {node}")
         return Failover(self._cluster, node or self._part.key, by, key, within_s).run()
 
-    def check(self, model: str, *arguments: Any, **keywords: Any) -> "lazy_types.CheckedWorkload":
+    def check(self, model: str, *arguments: Any, **keywords: Any) -> lazy_types.CheckedWorkload:
         """Run clients of this system for the duration of a `with` block. See `Cluster.check`.
 
         Example:

@@ -2,7 +2,6 @@
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Generic, TypeAlias, TypeVar
 
 from msgspec import Struct
 
@@ -17,13 +16,11 @@ from cutheal.output.stacks import describe_blocked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-T = TypeVar("T")
-R = TypeVar("R")
 
-Observe: TypeAlias = Callable[[], Awaitable[T] | T]
+type Observe[T] = Callable[[], Awaitable[T] | T]
 """A function or coroutine function that returns the current state of something."""
 
-Expected: TypeAlias = T | Callable[[T], object]
+type Expected[T] = T | Callable[[T], object]
 """A value, or a predicate, which may be a coroutine function."""
 
 _ARGUMENT_CHARS_MAX = 80
@@ -41,7 +38,7 @@ class NoAnswer(Struct, frozen=True):
 
 
 @dataclass(eq=False)
-class Polling(Generic[T]):
+class Polling[T]:
     """One call of `wait_until`.
 
     Args:
@@ -102,7 +99,7 @@ class Polling(Generic[T]):
             return result == self.expected
         return bool(self._resolve(self.expected(result)))
 
-    def _resolve(self, result: Awaitable[R] | R) -> R:
+    def _resolve[R](self, result: Awaitable[R] | R) -> R:
         """Cancel a coroutine just before the watchdog would interrupt this thread, whose stack shows less."""
         left_real_s = max(0.0, self._deadline - monotonic()) + OVERRUN_REAL_S - RETRY_REAL_S
         return resolve_in_test_loop(result, self.async_alternative, min(left_real_s, self.within_real_s))

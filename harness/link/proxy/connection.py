@@ -47,7 +47,7 @@ class LinkState:
     """Those rules, by the stream that they act on."""
     request_rules: list[ActiveRule] = field(default_factory=list)
     """The rules that select single requests."""
-    connections: set["Connection"] = field(default_factory=set)
+    connections: set[Connection] = field(default_factory=set)
     lingering: set[LingeringClose] = field(default_factory=set)
     transcript: Transcript = field(default_factory=Transcript)
     random: Random = field(default_factory=lambda: Random(0))

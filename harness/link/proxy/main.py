@@ -37,7 +37,7 @@ class LinkProxy:
         try:
             number, command = self._control.recv()
             self._control.send((number, self._result_of(command)))
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self._loop.stop()
 
     def _result_of(self, command: commands.Command) -> object:

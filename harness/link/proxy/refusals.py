@@ -76,5 +76,5 @@ def _failed_attempts() -> int | None:
         lines = Path("/proc/net/snmp").read_text(encoding="ascii").splitlines()
         names, values = (line.split() for line in lines if line.startswith("Tcp:"))
         return int(values[names.index("AttemptFails")])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

@@ -136,7 +136,7 @@ class Slots:
         finally:
             _close(turnstile)
 
-    def _wait(self, claim: "_Claim", on_wait: Callable[[str], object] | None, within_real_s: float) -> None:
+    def _wait(self, claim: _Claim, on_wait: Callable[[str], object] | None, within_real_s: float) -> None:
         started_at, next_notice_real_s = monotonic(), FIRST_NOTICE_REAL_S
 
         def notify() -> None:

@@ -185,7 +185,7 @@ def resumable_build(target: Path, source_id: str, report: OnProgress) -> Iterato
         directory.mkdir(exist_ok=True)
         try:
             yield KernelBuild(directory, lock.fileno(), report), directory
-        except (SystemExit, KeyboardInterrupt):
+        except SystemExit, KeyboardInterrupt:
             report(f"interrupted; run the same command again to resume the build in {directory}")
             raise
         shutil.rmtree(root, ignore_errors=True)

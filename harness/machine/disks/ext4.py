@@ -52,7 +52,7 @@ class UncommittedChange(Struct, kw_only=True, eq=False):
 class ExtentChange(UncommittedChange):
     """A change to a file's size or to the mapping of its blocks. It holds the size and blocks from before."""
 
-    file: "Ext4File"
+    file: Ext4File
     size: int
     blocks: OldBlocks
 
@@ -127,7 +127,7 @@ class Ext4Journal:
         return not (self.changes or self._files_in_transaction or self._write_back_at or self.failed_files)
 
     @property
-    def dirty_files(self) -> list["Ext4File"]:
+    def dirty_files(self) -> list[Ext4File]:
         """The files that await writeback, earliest first."""
         return list(self._write_back_at)
 
@@ -153,7 +153,7 @@ class Ext4Journal:
         if self._commit_at == math.inf:
             self._start_transaction()
 
-    def add_file(self, file: "Ext4File") -> None:
+    def add_file(self, file: Ext4File) -> None:
         """Add a file to the running transaction, for a change that needs no undoing, such as a timestamp."""
         self._files_in_transaction.add(file)
         if self._commit_at == math.inf:
@@ -192,17 +192,17 @@ class Ext4Journal:
             file.write_back()
         self.commit()
 
-    def mark_dirty(self, file: "Ext4File") -> None:
+    def mark_dirty(self, file: Ext4File) -> None:
         """Schedule the writeback of a file."""
         due_at = self._now + WRITE_BACK_S
         self._write_back_at[file] = due_at
         self._next_due_at = min(self._next_due_at, due_at)
 
-    def mark_clean(self, file: "Ext4File") -> None:
+    def mark_clean(self, file: Ext4File) -> None:
         """Cancel the writeback of a file that has no dirty blocks left."""
         self._write_back_at.pop(file, None)
 
-    def durable_states(self) -> dict["Ext4File", DurableState]:
+    def durable_states(self) -> dict[Ext4File, DurableState]:
         """Return what a power loss would leave of each file that it could affect."""
         # A file whose stale blocks were all written again is safe, and its inode may be gone already.
         stale_files = (file for file in self.failed_files if file.stale)

@@ -46,7 +46,7 @@ class FuseSession:
             try:
                 size = os.readv(self._fuse_fd, [buffer])
                 self._dispatch(view[:size])
-            except (FileNotFoundError, InterruptedError):  # the request was interrupted
+            except FileNotFoundError, InterruptedError:  # the request was interrupted
                 continue
             except OSError:  # the disk was unmounted
                 break

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from threading import Event, Lock
-from typing import TYPE_CHECKING, NoReturn, TypeVar
+from typing import TYPE_CHECKING, NoReturn
 
 from msgspec import Struct, field
 
@@ -19,8 +19,6 @@ from cutheal.harness.machine.disks.name_changes import NameChange, NameChanges
 
 if TYPE_CHECKING:
     from cutheal.harness.machine.disks.recording.recorder import Recorder
-
-Change = TypeVar("Change", bound=UncommittedChange)
 
 
 class IoFault(Struct, eq=False):
@@ -242,7 +240,9 @@ class SimulatedDisk:
         self.inodes.forget_durable()
 
 
-def _only(kind: type[Change], changes: Iterable[UncommittedChange]) -> list[Change]:
+def _only[Change: UncommittedChange](
+    kind: type[Change], changes: Iterable[UncommittedChange]
+) -> list[Change]:
     return [change for change in changes if isinstance(change, kind)]
 
 

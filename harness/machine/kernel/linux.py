@@ -115,7 +115,7 @@ def is_ending(pid: int) -> bool:
         return not is_running(pid)
     try:
         return all(map(_is_ending_thread, Path(f"/proc/{pid}/task").iterdir()))
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
     except PermissionError:  # The process exists, but its details are hidden.
         return False
@@ -131,7 +131,7 @@ PF_EXITING is set, but the shared mask keeps it.
 def _is_ending_thread(thread: Path) -> bool:
     try:
         stat, status = _stat(thread), (thread / "status").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
     if not stat:
         return True
@@ -143,7 +143,7 @@ def _stat(directory: Path) -> list[str]:
     """Return the fields of a /proc stat file from the state onward, or an empty list if the task is gone."""
     try:
         return (directory / "stat").read_text().rpartition(")")[2].split()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return []
 
 
@@ -156,7 +156,7 @@ def thread_states(pid: int) -> tuple[str, ...]:
         return macos.query(pid, lambda process: (macos.state_of(process),), ())
     try:
         threads = list(Path(f"/proc/{pid}/task").iterdir())
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return ()
     except PermissionError:
         return ("?",)

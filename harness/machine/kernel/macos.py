@@ -13,14 +13,13 @@ from contextlib import suppress
 from functools import lru_cache
 from operator import attrgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cutheal.execution.clock import monotonic
 
 if TYPE_CHECKING:
     from psutil import Process
 
-T = TypeVar("T")
 
 ROOT_VARIABLE = "CUTHEAL_ROOT_PID"
 _ROOT_FILE_PREFIX = "cutheal-root-"
@@ -57,17 +56,17 @@ class OpenSocket(NamedTuple):
         return abs(hash((self.protocol, self.local, self.remote)))
 
 
-def query(pid: int, function: Callable[["Process"], T], default: T) -> T:
+def query[T](pid: int, function: Callable[[Process], T], default: T) -> T:
     """Apply a function to a `psutil.Process`, or return `default` if it is gone or unreadable."""
     import psutil  # noqa: PLC0415
 
     try:
         return function(psutil.Process(pid))
-    except (psutil.Error, OSError, RuntimeError, SystemError):  # On macOS, it lets the latter three escape.
+    except psutil.Error, OSError, RuntimeError, SystemError:  # On macOS, it lets the latter three escape.
         return default
 
 
-def state_of(process: "Process") -> str:
+def state_of(process: Process) -> str:
     """Return the letter that /proc would show for the state of a process."""
     return _STATE_LETTERS.get(process.status(), "S")
 
@@ -144,7 +143,7 @@ class _Entry(NamedTuple):
 
     started_at: float
     parent: int
-    process: "Process"
+    process: Process
     is_own: bool
 
 
@@ -171,7 +170,7 @@ class _ProcessTable:
 _PROCESSES = _ProcessTable()
 
 
-def _examine(process: "Process") -> _Entry:
+def _examine(process: Process) -> _Entry:
     with process.oneshot():
         is_own = os.getuid() in (0, process.uids().real)
         return _Entry(process.create_time(), process.ppid(), process, is_own)
@@ -188,7 +187,7 @@ def _marked_root(pid: int) -> int | None:
 
 
 @lru_cache(maxsize=4096)
-def _mark_in_files(process: "Process") -> str:
+def _mark_in_files(process: Process) -> str:
     """Marks are slow to read. psutil compares processes by their start too, so no reused pid is confused."""
     names = [Path(file.path).name for file in process.open_files()]
     marks = (name.removeprefix(_ROOT_FILE_PREFIX) for name in names if name.startswith(_ROOT_FILE_PREFIX))
@@ -196,5 +195,5 @@ def _mark_in_files(process: "Process") -> str:
 
 
 @lru_cache(maxsize=4096)
-def _mark_in_environment(process: "Process") -> str:
+def _mark_in_environment(process: Process) -> str:
     return process.environ().get(ROOT_VARIABLE, "")

@@ -55,7 +55,7 @@ def main(argv: Sequence[str]) -> int:
     is_abandoned = False
     try:
         _Server(channel, children, wakeup_fd, parent_pid).serve(start.number)
-    except (_ParentGone, BrokenPipeError, ConnectionResetError):
+    except _ParentGone, BrokenPipeError, ConnectionResetError:
         is_abandoned = True
     finally:
         children.end(KILL_TIMEOUT_REAL_S)

@@ -83,7 +83,7 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
             launcher.spawn(Launch(name="s1", log_path=directory / "s1.log", argv=("true",)))
     """
 
-    def __init__(self, directory: Path, popen: "subprocess.Popen[bytes]", channel: socket.socket) -> None:
+    def __init__(self, directory: Path, popen: subprocess.Popen[bytes], channel: socket.socket) -> None:
         """Use `Launcher.start`."""
         self.directory = directory
         self.pid = popen.pid
@@ -306,7 +306,7 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
         return "\n    ".join([description, *log])
 
 
-def _execute(channel_fd: int) -> "subprocess.Popen[bytes]":
+def _execute(channel_fd: int) -> subprocess.Popen[bytes]:
     """Start the launcher in its own session, so that Ctrl-C reaches only pytest."""
     return subprocess.Popen(
         [

@@ -49,7 +49,7 @@ _DAEMON_POLL_REAL_MS = 50
 _GIVE_UP_REAL_S = 10.0
 """Once the launcher is gone, the supervisor waits only this long for processes that survive SIGKILL."""
 
-_commands: list["subprocess.Popen[bytes]"] = []
+_commands: list[subprocess.Popen[bytes]] = []
 """Keeps the Popen objects alive. Otherwise `subprocess` would reap them and take their exit status."""
 
 

@@ -7,7 +7,7 @@ before it returns. Every wait ends immediately if the process or its launcher di
 import signal
 from collections.abc import Callable, Iterable
 from enum import StrEnum
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.launcher.launcher_protocol import Spawned
@@ -18,7 +18,6 @@ from cutheal.harness.machine.processes.launch_spec import Exit, Launch
 from cutheal.harness.machine.processes.process_errors import ProcessDied
 from cutheal.harness.machine.waits.waiting import START_REAL_S, WaitTimeout, wait_for
 
-T = TypeVar("T")
 STATE_CHANGE_TIMEOUT_REAL_S = 10.0
 """This is generous, because a thread inside a system call stops only when the call returns."""
 
@@ -228,7 +227,9 @@ class Process:
         )
 
 
-def wait_until_reachable(process: Process, connect: Callable[[], T], not_yet: type[Exception] = OSError) -> T:
+def wait_until_reachable[T](
+    process: Process, connect: Callable[[], T], not_yet: type[Exception] = OSError
+) -> T:
     """Retry `connect` while it raises `not_yet`, until a new process responds. Return its result."""
     return wait_for(
         f"the {process.name} to respond",

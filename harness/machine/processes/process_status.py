@@ -24,7 +24,7 @@ class ProcessStatus(NamedTuple):
     cpu_s: float
     started_ticks: int
 
-    def is_same_process(self, other: "ProcessStatus") -> bool:
+    def is_same_process(self, other: ProcessStatus) -> bool:
         """Return whether both describe one process, and not two that had the same pid."""
         return (self.pid, self.started_ticks) == (other.pid, other.started_ticks)
 
@@ -41,7 +41,7 @@ def status_of(pid: int) -> ProcessStatus | None:
     return ProcessStatus(pid, int(fields[1]), fields[0].decode(), cpu_s, int(fields[19]))
 
 
-def _status_by_psutil(process: "Process") -> ProcessStatus:
+def _status_by_psutil(process: Process) -> ProcessStatus:
     state = macos.state_of(process)
     cpu_s = 0.0 if state == "Z" else sum(process.cpu_times()[:2])  # macOS has no times of a zombie.
     return ProcessStatus(process.pid, process.ppid(), state, cpu_s, int(process.create_time() * _TICKS_PER_S))

@@ -59,7 +59,7 @@ def owner_of(directory: Path) -> Owner:
     """Return whether the owner of a directory is alive, dead or unknown."""
     try:
         pid, started_ticks, namespace_id = (directory / OWNER_FILE).read_text().split()
-    except (OSError, ValueError):  # The file is missing, incomplete, or another user's.
+    except OSError, ValueError:  # The file is missing, incomplete, or another user's.
         return Owner.UNKNOWN
     if not linux.LINUX or namespace_id != linux.pid_namespace_id():
         return Owner.UNKNOWN

@@ -71,7 +71,7 @@ class DestinationRecord:
                         self.add(f"{_protocol_of(call)} {host} {port}")
         except PermissionError:
             self.add(f"{UNSEEN} this user may not read the memory of its processes")
-        except (OSError, OverflowError, struct.error):
+        except OSError, OverflowError, struct.error:
             pass  # The thread is gone, or has passed a bad pointer, which the kernel will tell it.
         finally:
             call.proceed()

@@ -35,12 +35,12 @@ class TcpCounters:
     segments_in: int
 
     @classmethod
-    def parse(cls, tcp_info: bytes) -> "TcpCounters":
+    def parse(cls, tcp_info: bytes) -> TcpCounters:
         """Read the counters from a `struct tcp_info`."""
         return cls(*_TCP_INFO.unpack_from(tcp_info))
 
     @classmethod
-    def of(cls, sock: socket.socket) -> "TcpCounters":
+    def of(cls, sock: socket.socket) -> TcpCounters:
         """Return the counters of one of this process's sockets."""
         return cls.parse(sock.getsockopt(socket.IPPROTO_TCP, _OPTION_TCP_INFO, _TCP_INFO.size))
 
@@ -76,7 +76,7 @@ def received_bytes_of(sock: socket.socket) -> int | None:
             return TcpCounters.of(sock).bytes_received
         info = sock.getsockopt(socket.IPPROTO_TCP, _OPTION_TCP_CONNECTION_INFO, _TCP_CONNECTION_INFO.size)
         return int(_TCP_CONNECTION_INFO.unpack(info)[0])
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return None
 
 

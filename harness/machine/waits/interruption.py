@@ -17,13 +17,11 @@ from functools import cache
 from itertools import takewhile
 from pathlib import Path
 from traceback import StackSummary, walk_stack
-from typing import TypeVar
 
 from cutheal.harness.machine.kernel.blocked_calls import THREAD_MOVED_ON, blocked_call
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-T = TypeVar("T")
 
 WAKE_SIGNAL = getattr(signal, "SIGRTMAX", signal.SIGURG)
 """Applications rarely use either. macOS has only the second."""
@@ -52,7 +50,7 @@ class _UnraisableFilter:
     def __init__(self) -> None:
         self._report = sys.unraisablehook
 
-    def __call__(self, unraisable: "sys.UnraisableHookArgs") -> None:
+    def __call__(self, unraisable: sys.UnraisableHookArgs) -> None:
         if unraisable.exc_type is not _Interruption:
             self._report(unraisable)
 
@@ -65,13 +63,13 @@ class InterruptibleCalls:
         self._caller: threading.Thread | None = None
         self._blocked_at: StackSummary | None = None
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Return the result of a function. If it was interrupted, raise CallBlocked however it has ended."""
         if threading.current_thread() is threading.main_thread():
             _handle_wake_signal()
         try:
             result = self._call_exposed(function)
-        except (_Interruption, Exception):
+        except _Interruption, Exception:
             self._raise_if_interrupted()
             raise
         self._raise_if_interrupted()
@@ -104,7 +102,7 @@ class InterruptibleCalls:
             if caller is threading.main_thread():
                 signal.pthread_kill(caller.ident, WAKE_SIGNAL)
 
-    def _call_exposed(self, function: Callable[[], T]) -> T:
+    def _call_exposed[T](self, function: Callable[[], T]) -> T:
         try:
             self._caller = threading.current_thread()
             return function()
@@ -122,17 +120,8 @@ class InterruptibleCalls:
 
 
 def _raise_in_thread(ident: int) -> None:
-    """Make another thread raise `_Interruption` as soon as it runs Python code.
-
-    In Python 3.11, this sets a flag of the whole interpreter. While the flag is set, a traced thread, as
-    under coverage.py, spins at its next call of a Python function. Taking such an exception ourselves clears
-    the flag, and the other thread sets it again when it wakes.
-    """
-    set_exception = ctypes.pythonapi.PyThreadState_SetAsyncExc
-    with suppress(InterruptedError):
-        set_exception(ctypes.c_ulong(ident), ctypes.py_object(_Interruption))
-        if sys.version_info < (3, 12):
-            set_exception(ctypes.c_ulong(threading.get_ident()), ctypes.py_object(InterruptedError))
+    """Make another thread raise `_Interruption` as soon as it runs Python code."""
+    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(ident), ctypes.py_object(_Interruption))
 
 
 @cache

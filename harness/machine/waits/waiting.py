@@ -6,15 +6,13 @@ reports what it waited for, for how long, and what it last observed.
 
 import select
 from collections.abc import Callable, Sequence
-from typing import Self, TypeVar
+from typing import Self
 
 from cutheal.execution.clock import monotonic
 from cutheal.outcomes.errors import CuthealError
 
 __tracebackhide__ = True  # pytest then shows a timeout at the test's own line, unless --full-trace is given.
 
-
-T = TypeVar("T")
 
 POLL_MIN_REAL_S = 0.001
 POLL_MAX_EARLY_REAL_S = 0.020
@@ -82,7 +80,7 @@ class WaitTimeout(CuthealError):
         self.last_seen = last_seen
 
 
-def wait_for(  # noqa: PLR0913 - the rarely used arguments are keyword-only
+def wait_for[T](  # noqa: PLR0913 - the rarely used arguments are keyword-only
     name: str,
     observe: Callable[[], T],
     accept: Callable[[T], bool],

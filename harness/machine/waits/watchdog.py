@@ -4,7 +4,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 from cutheal.execution.clock import monotonic
 from cutheal.harness.machine.waits.interruption import RETRY_REAL_S, CallBlocked, InterruptibleCalls
@@ -13,13 +13,12 @@ from cutheal.output.stacks import describe_blocked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-T = TypeVar("T")
 
 OVERRUN_REAL_S = 2.0
 """A call of the test's that is in progress at the deadline gets this much longer, and may still succeed."""
 
 
-def wait_with_watchdog(
+def wait_with_watchdog[T](
     name: str,
     observe: Callable[[], T],
     accept: Callable[[T], bool],
@@ -71,7 +70,7 @@ class TimedCalls:
         self._thread = threading.Thread(target=self._watch, name="watchdog of calls", daemon=True)
         self._thread.start()
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Return the result of a function. Raises CallBlocked."""
         self._started_at = monotonic()
         try:

@@ -33,7 +33,7 @@ class LingeringClose:
         self,
         loop: EventLoop,
         sock: socket.socket,
-        lingering: set["LingeringClose"],
+        lingering: set[LingeringClose],
         on_data: Callable[[], None] | None = None,
     ) -> None:
         self._loop = loop

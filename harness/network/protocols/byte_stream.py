@@ -1,10 +1,9 @@
 """Lets a parser be written as a generator that reads lines and fields, and yields when it needs more data."""
 
 from collections.abc import Generator
-from typing import Protocol, TypeVar
+from typing import Protocol
 
-T = TypeVar("T")
-Reading = Generator[None, None, T]
+type Reading[T] = Generator[None, None, T]
 """A step of a parser. It yields whenever the stream has run out of bytes, and returns what it has read."""
 
 LINE_BYTES_MAX = 256 * 1024

@@ -53,7 +53,7 @@ class Conversation:
         self._is_detected = self._has_client_spoken = True
         try:
             rest = self.parser.feed_request(data, exchange)
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             self.parser = TurnParser(WireProtocol.UNKNOWN)
             return self.parser.feed_request(data, exchange)
         if self.parser.next_protocol is not None:
@@ -70,7 +70,7 @@ class Conversation:
                 self.parser = MysqlParser()
         try:
             self.parser.feed_reply(data)
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             self.parser = TurnParser(WireProtocol.UNKNOWN)
         if self.parser.next_protocol is not None:
             self.parser = TurnParser(self.parser.next_protocol)

@@ -2,13 +2,10 @@
 
 from abc import ABC, abstractmethod
 from collections import deque
-from typing import Generic, TypeVar
 
 from cutheal.harness.network.protocols.byte_stream import ByteStream, Reading
 from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.network.protocols.exchange import Exchange
-
-Expectation = TypeVar("Expectation")
 
 
 class Parser(ABC):
@@ -47,7 +44,7 @@ class Parser(ABC):
         """Note that the server has closed the connection, which is how some replies end."""
 
 
-class MessageParser(Parser, Generic[Expectation]):
+class MessageParser[Expectation](Parser):
     """A parser made of two generators, which read one message of the client and one of the server."""
 
     def __init__(self) -> None:

@@ -33,7 +33,7 @@ class BackendProcess:
     launcher: Launcher
     ports: Reservations
     seed: int
-    restore: Callable[["BackendProcess"], None] = lambda _: None
+    restore: Callable[[BackendProcess], None] = lambda _: None
 
     def __post_init__(self) -> None:
         self._log_numbers = count(1)

@@ -168,7 +168,7 @@ class TableReader:
             f"SELECT {selected} FROM {definition.sql_name} WHERE {condition} LIMIT {GROWN_ROWS_MAX}"
         )
         if self._protocol is WireProtocol.POSTGRESQL:
-            rows = [tuple(map(_typed, row, columns)) for row in rows]
+            rows = [tuple(map(_typed, row, columns, strict=False)) for row in rows]
         key = tuple(position for position, column in enumerate(columns) if column.is_key)
         references = tuple(position for position, column in enumerate(columns) if column.is_reference)
         names = tuple(column.name for column in columns)

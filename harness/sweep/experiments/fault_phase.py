@@ -5,7 +5,6 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace
 from rich.console import Console
@@ -29,8 +28,6 @@ from cutheal.harness.sweep.settings import SweepSettings
 from cutheal.harness.sweep.workers.progress import Advance, show_progress
 from cutheal.harness.sweep.workers.worker_pool import WorkerPool
 from cutheal.harness.sweep.workers.worker_process import ForkFailed, Worker
-
-Task = TypeVar("Task")
 
 STAGES = (
     (Urgency.WRITE_OF_ROUTE, Urgency.OTHER_WRITE),
@@ -120,7 +117,7 @@ class FaultPhase:
         clients = (planned.client for planned, _ in tried if planned.has_socket)
         return [client for client in dict.fromkeys(clients) if client not in self._tried_clients]
 
-    def _share(self, tasks: Sequence[Task], perform: Callable[[Worker, Task], object]) -> None:
+    def _share[Task](self, tasks: Sequence[Task], perform: Callable[[Worker, Task], object]) -> None:
         def perform_in_time(worker: Worker, task: Task) -> None:
             with suppress(OutOfTime):
                 if self._has_time():

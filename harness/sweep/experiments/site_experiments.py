@@ -145,7 +145,7 @@ class SiteExperiments:
             for _ in range(0 if is_repetition else CONFIRMATIONS):
                 repeated = self._checked(experiment(self._test.control())) if standing else []
                 standing = [suspect for suspect in standing if any(_agree(suspect, new) for new in repeated)]
-        except (NotRepeatable, OutOfTime):  # A bug may have left data behind that now fails the test.
+        except NotRepeatable, OutOfTime:  # A bug may have left data behind that now fails the test.
             self.outcome.unconfirmed += suspects
             raise
         self._seen_kinds |= {suspect.kind for suspect in checked if not suspect.is_note}

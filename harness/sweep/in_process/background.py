@@ -152,6 +152,6 @@ def _files_on_stack() -> tuple[str, ...]:
 def _has_loop(code: CodeType) -> bool:
     try:
         function = ast.parse(textwrap.dedent(inspect.getsource(code)))
-    except (OSError, SyntaxError):
+    except OSError, SyntaxError:
         return False
     return any(isinstance(node, ast.For | ast.AsyncFor | ast.While) for node in ast.walk(function))

@@ -8,13 +8,12 @@ from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any
 
 from cutheal.outcomes.errors import CuthealError
 
 __tracebackhide__ = True
 
-T = TypeVar("T")
 Method = Callable[..., Any]
 Perform = Callable[[], Awaitable[Any]]
 """Makes the call that a hook has intercepted."""
@@ -28,7 +27,7 @@ class LoopUnavailable(CuthealError):
     """A connection's event loop is closed, or is blocked by the caller."""
 
 
-def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+def run_blocking[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that makes only synchronous calls, in this thread and without an event loop."""
     token = _IS_BLOCKING.set(True)
     try:
@@ -42,7 +41,7 @@ def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
     raise LoopUnavailable
 
 
-def as_awaitable(function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Callable[[], Awaitable[T]]:
+def as_awaitable[T](function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Callable[[], Awaitable[T]]:
     """Return a synchronous call in the form of `Perform`."""
 
     async def perform() -> T:
@@ -55,7 +54,7 @@ def as_awaitable(function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Ca
     return perform
 
 
-async def run_in_loop(
+async def run_in_loop[T](
     loop: asyncio.AbstractEventLoop | None, start: Callable[[], Coroutine[Any, Any, T]]
 ) -> T:
     """Run a coroutine in the loop to which its connection belongs, or in any loop if that is None.
@@ -76,7 +75,7 @@ async def run_in_loop(
     return loop.run_until_complete(start())
 
 
-def run_in_thread(start: Callable[[], Coroutine[Any, Any, T]]) -> T:
+def run_in_thread[T](start: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Run a coroutine in a new loop in another thread, because the caller may be blocking the project's."""
     with ThreadPoolExecutor(1) as thread:
         return thread.submit(copy_context().run, asyncio.run, start()).result()

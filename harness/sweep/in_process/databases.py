@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakSet
 
 from cutheal.harness.network.protocols.commands import WireProtocol
@@ -14,8 +14,6 @@ from cutheal.harness.sweep.effects.sql_tables import Query, TableReader
 from cutheal.harness.sweep.in_process.calling import run_blocking
 from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.workers import messages
-
-T = TypeVar("T")
 
 _IDENTITY_QUERIES = {
     WireProtocol.POSTGRESQL: "SELECT current_database()::text, current_setting('port')",
@@ -46,7 +44,7 @@ class Source(ABC):
         return True
 
     @abstractmethod
-    async def read(self, reading: Callable[[Query], Awaitable[T]]) -> T:
+    async def read[T](self, reading: Callable[[Query], Awaitable[T]]) -> T:
         """Call a function that runs statements, and return its result."""
 
     async def abandon_transaction(self) -> None:  # noqa: B027 - most sources have none

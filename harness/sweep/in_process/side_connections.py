@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing
 from functools import partial
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from cutheal.harness.network.protocols.commands import WireProtocol
@@ -20,7 +20,6 @@ from cutheal.harness.sweep.in_process.reporter import Reporter
 
 __tracebackhide__ = True
 
-T = TypeVar("T")
 
 LOCK_TIMEOUT_REAL_S = 1
 """A test's open transaction may hold a lock for as long as the test runs."""
@@ -46,7 +45,7 @@ class _DbapiSource(Source):
         super().__init__(protocol)
         self._connect = connect
 
-    async def read(self, reading: Callable[[Query], Awaitable[T]]) -> T:
+    async def read[T](self, reading: Callable[[Query], Awaitable[T]]) -> T:
         with closing(self._connect()) as connection:
 
             async def query(sql: str) -> Sequence[Row]:
@@ -61,7 +60,7 @@ class _AsyncpgSource(Source):
         super().__init__(WireProtocol.POSTGRESQL)
         self._connect = connect
 
-    async def read(self, reading: Callable[[Query], Awaitable[T]]) -> T:
+    async def read[T](self, reading: Callable[[Query], Awaitable[T]]) -> T:
         async def connect_and_read() -> T:
             connection = await self._connect()
             try:

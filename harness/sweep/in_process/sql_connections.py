@@ -4,7 +4,7 @@ from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Hashable
 from functools import lru_cache
 from itertools import count
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Command, CommandEffect, Reply, WireProtocol
@@ -20,7 +20,6 @@ from cutheal.harness.sweep.workers.messages import RolledBack
 
 __tracebackhide__ = True
 
-T = TypeVar("T")
 
 _savepoint_numbers = count(1)
 
@@ -216,7 +215,7 @@ class SqliteConnection(SqlConnection):
         if self.is_in_transaction:
             await self._query("ROLLBACK")
 
-    async def read(self, reading: Callable[[Query], Awaitable[T]]) -> T:
+    async def read[T](self, reading: Callable[[Query], Awaitable[T]]) -> T:
         """Call a function that runs statements on this connection."""
         return await reading(self._query)
 
@@ -358,7 +357,7 @@ class HeldConnection(SqlConnection):
 
     abandon_transaction = rollback
 
-    async def read(self, reading: Callable[[Query], Awaitable[T]]) -> T:
+    async def read[T](self, reading: Callable[[Query], Awaitable[T]]) -> T:
         """Call a function that runs statements on this connection, without risk to the test's transaction."""
         if self.protocol is not WireProtocol.POSTGRESQL:
             return await reading(self._query)

@@ -5,6 +5,7 @@ Routers are the project's code and can raise anything. A request is then named a
 
 import re
 import sys
+from annotationlib import Format
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -188,7 +189,7 @@ def _is_view_hook(method: MethodType) -> bool:
     if method.__name__ not in _VIEW_HOOKS or method.__module__.startswith("django."):
         return False
     with suppress(OSError, IndexError):
-        view_parameter = list(signature(method).parameters)[1]
+        view_parameter = list(signature(method, annotation_format=Format.FORWARDREF).parameters)[1]
         return not re.search(rf"(?<![\w.]){view_parameter}\(", getsource(method))
     return True
 

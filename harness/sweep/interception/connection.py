@@ -46,7 +46,7 @@ class ProxyState:
     journal: JournalReader
     keeps_previews: bool
     late_reply_s: float
-    on_closed: Callable[["ProxiedConnection"], None]
+    on_closed: Callable[[ProxiedConnection], None]
     chooser: FaultChooser | None = None
     connect_chooser: ConnectChooser | None = None
     requests: list[Request] = field(default_factory=list)

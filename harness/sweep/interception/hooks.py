@@ -186,7 +186,7 @@ def _has_no_port(sock: socket.socket) -> bool:
 def _wrap_popen(journal: JournalWriter, original: Method) -> Method:
     """The new process may connect before its ID is known here."""
 
-    def initialize(process: "subprocess.Popen[Any]", /, *args: Any, **kwargs: Any) -> None:
+    def initialize(process: subprocess.Popen[Any], /, *args: Any, **kwargs: Any) -> None:
         journal.append_stack(SPAWN, NEXT_PROCESS)
         try:
             original(process, *args, **kwargs)

@@ -15,7 +15,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from queue import SimpleQueue
 from threading import Thread
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from cutheal.harness.machine.event_loop import READ, EventLoop
 from cutheal.harness.machine.kernel import linux, seccomp
@@ -35,8 +35,6 @@ from cutheal.harness.sweep.interception.records import (
     Stack,
 )
 from cutheal.harness.sweep.interception.waits import blocked_wait
-
-T = TypeVar("T")
 
 _FILTER_ADVICE = {
     errno.EBUSY: "this process already runs under a seccomp listener, such as another sweep or WSL 2's",
@@ -192,7 +190,7 @@ class Interceptor:
         connections = self.proxy.connections.values()
         return next((connection for connection in connections if connection.record.id == connection_id), None)
 
-    def _call(self, function: Callable[[], T]) -> T:
+    def _call[T](self, function: Callable[[], T]) -> T:
         """Run a function in the proxy's thread, and return its result."""
         future: Future[T] = Future()
 

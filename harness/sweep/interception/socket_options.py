@@ -20,7 +20,7 @@ class SocketOptions:
     receive_timeout_s: float | None
 
     @classmethod
-    def of(cls, sock: socket.socket) -> "SocketOptions":
+    def of(cls, sock: socket.socket) -> SocketOptions:
         """Read the options of a socket."""
         timeout = sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, _TIMEVAL.size)
         return cls(_seconds(timeout))

@@ -17,7 +17,7 @@ class _Attachment(NamedTuple):
     """The descriptors of one message, and the position of its bytes in the stream."""
 
     offset_bytes: int
-    descriptors: "array[int]"
+    descriptors: array[int]
 
 
 class DescriptorPassingSocket(socket.socket):
@@ -31,7 +31,7 @@ class DescriptorPassingSocket(socket.socket):
         self._outgoing = outgoing
         self._received_bytes = self._sent_bytes = 0
 
-    def recv_into(self, buffer: "WriteableBuffer", nbytes: int = 0, flags: int = 0) -> int:
+    def recv_into(self, buffer: WriteableBuffer, nbytes: int = 0, flags: int = 0) -> int:
         """Receive bytes, and keep the descriptors that come with them."""
         space = socket.CMSG_SPACE(_DESCRIPTORS_MAX * array("i").itemsize)
         target = memoryview(buffer)[: nbytes or None]
@@ -42,7 +42,7 @@ class DescriptorPassingSocket(socket.socket):
         self._received_bytes += size_bytes
         return size_bytes
 
-    def send(self, data: "ReadableBuffer", flags: int = 0) -> int:
+    def send(self, data: ReadableBuffer, flags: int = 0) -> int:
         """Send bytes, with their descriptors if they came with any. The relay never merges two reads."""
         if self._outgoing and self._outgoing[0].offset_bytes <= self._sent_bytes:
             rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, self._outgoing[0].descriptors)

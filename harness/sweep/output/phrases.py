@@ -162,7 +162,7 @@ def shortened(items: Sequence[str], items_max: int | None) -> list[str]:
     return [*items[:items_max], f"... and {len(items) - items_max:,} more"]
 
 
-def listings(caveats: Sequence["Caveat"], *, shows_messages: bool = False) -> list[Listing]:
+def listings(caveats: Sequence[Caveat], *, shows_messages: bool = False) -> list[Listing]:
     """List caveats under their headings. The messages of errors may contain secrets."""
     items = defaultdict(list)
     for caveat in caveats:

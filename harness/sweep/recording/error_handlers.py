@@ -70,7 +70,7 @@ def _guards_by_line(filename: str) -> dict[int, tuple[Guard, ...]]:
 def _parse(filename: str) -> ast.Module:
     try:
         return ast.parse("".join(linecache.getlines(filename)))
-    except (SyntaxError, ValueError):  # The file has changed, or is a template.
+    except SyntaxError, ValueError:  # The file has changed, or is a template.
         return ast.Module([], [])
 
 

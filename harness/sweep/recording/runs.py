@@ -73,7 +73,7 @@ class Operation:
     aliases: set[str] = field(default_factory=set)
     phase: Phase = Phase.VIEW
     response: Response | None = None
-    requests: list["SentRequest"] = field(default_factory=list)
+    requests: list[SentRequest] = field(default_factory=list)
     readings: list[Reading] = field(default_factory=list)
     has_read_tables: dict[int, bool] = field(default_factory=dict)
     has_read_keys: bool = True
@@ -153,7 +153,7 @@ class SentRequest:
         """Whether a layer that all routes share has sent it."""
         return self.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW)
 
-    def may_be_repeated_by(self, other: "SentRequest") -> bool:
+    def may_be_repeated_by(self, other: SentRequest) -> bool:
         """Return whether another request of the project has the same label or comes from the same place."""
         return other.site is not None and (
             other.record.label == self.record.label or other.place_key == self.place_key

@@ -7,7 +7,7 @@ test each request was sent.
 import os
 import struct
 from enum import StrEnum
-from typing import Generic, Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
@@ -31,8 +31,6 @@ HIDDEN_SCOPE = "hidden"
 """Starts the scope of what the worker sends for itself. The names of the protocols that it uses follow."""
 
 PytestOutcome = Literal["passed", "failed", "skipped", "not collected", "uses cutheal"]
-
-Incoming = TypeVar("Incoming")
 
 
 class WorkerSetup(msgspec.Struct, frozen=True):
@@ -396,10 +394,10 @@ FromWorker = Collected | Events | ForkPoint | RunFinished | ResetFailed
 ToWorker = RunTest | Proceed | Fork
 
 
-class Channel(Generic[Incoming]):
+class Channel[Incoming]:
     """One end of a socket pair. It uses `read` and `write`, which are neither intercepted nor mocked."""
 
-    def __init__(self, fd: int, decoder: "msgspec.msgpack.Decoder[Incoming]") -> None:
+    def __init__(self, fd: int, decoder: msgspec.msgpack.Decoder[Incoming]) -> None:
         self.fd = fd
         self._decoder = decoder
         # A test may replace these functions, as pyfakefs does.

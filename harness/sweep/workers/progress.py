@@ -7,7 +7,7 @@ from contextlib import contextmanager, nullcontext
 from typing import NamedTuple
 
 from rich.console import Console
-from rich.progress import BarColumn, Progress, TextColumn
+from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn
 
 from cutheal.execution.clock import monotonic
 from cutheal.output.excerpt import printable
@@ -42,7 +42,7 @@ def show_progress(
     columns = (
         TextColumn(description),
         BarColumn(),
-        TextColumn("[progress.percentage]{task.percentage:>3.0f}%"),  # rich 12.0 has no column for this.
+        TaskProgressColumn(),
         TextColumn("{task.fields[remaining]}"),
     )
     has_bar = console.is_terminal and total > 0

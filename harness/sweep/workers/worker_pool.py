@@ -5,14 +5,11 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager
-from typing import TypeVar
 
 from cutheal.harness.sweep.errors import SweepInterrupted
 from cutheal.harness.sweep.workers.messages import CollectedTest
 from cutheal.harness.sweep.workers.progress import Activity
 from cutheal.harness.sweep.workers.worker_process import Worker
-
-Task = TypeVar("Task")
 
 
 class WorkerPool:
@@ -54,7 +51,7 @@ class WorkerPool:
                 self._stopping.set()
                 raise
 
-    def share(self, tasks: Iterable[Task], perform: Callable[[Worker, Task], object]) -> None:
+    def share[Task](self, tasks: Iterable[Task], perform: Callable[[Worker, Task], object]) -> None:
         """Perform each task on the next worker that is free."""
         waiting = deque(tasks)
 

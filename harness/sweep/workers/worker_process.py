@@ -166,7 +166,7 @@ class Worker:
         self.tests |= {test.node_id: test for test in message.tests}
         self._project.add_test_files(test.path for test in message.tests)
 
-    def _spawn(self, channel_fd: int, lifeline_fd: int) -> "subprocess.Popen[bytes]":
+    def _spawn(self, channel_fd: int, lifeline_fd: int) -> subprocess.Popen[bytes]:
         settings = self._settings
         setup = messages.WorkerSetup(
             channel_fd,

@@ -85,7 +85,7 @@ class FunctionClient:
         self._timeout_real_s = INITIAL_SEARCH_TIMEOUT_REAL_S if short_timeouts else COROUTINE_TIMEOUT_REAL_S
         self._connection: Any = None
 
-    def connected_by(self, connect: Callable[[NodePlan], Any]) -> "FunctionClient":
+    def connected_by(self, connect: Callable[[NodePlan], Any]) -> FunctionClient:
         """Return another client for the same node, which opens its connection in another way."""
         return FunctionClient(self._functions, self._plan, connect, self._indeterminate_errors)
 

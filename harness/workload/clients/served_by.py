@@ -24,7 +24,7 @@ from cutheal.harness.machine.sockets.socket_state import received_bytes_of
 @dataclass(slots=True)
 class _Connection:
     node: str
-    socket: "ref[socket.socket]"
+    socket: ref[socket.socket]
     received_bytes: int = 0
 
 

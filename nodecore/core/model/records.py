@@ -51,7 +51,7 @@ class Instance(Struct, frozen=True, kw_only=True):
         """The ID that clients see, `ip#port#cluster#group@@service`."""
         return f"{self.ip}#{self.port}#{self.cluster}#{self.service}"
 
-    def with_metadata_changed(self, changes: Metadata, *, remove: bool) -> "Instance":
+    def with_metadata_changed(self, changes: Metadata, *, remove: bool) -> Instance:
         """Return a copy with these metadata entries set, or with their names removed."""
         return replace(self, metadata=changed_metadata(self.metadata, changes, remove=remove))
 
@@ -83,7 +83,7 @@ class Instances(Struct, frozen=True):
             (found for found in self.instances[index : index + 1] if found.identity == identity), None
         )
 
-    def with_changes(self, changes: InstanceChanges) -> "Instances":
+    def with_changes(self, changes: InstanceChanges) -> Instances:
         """Return the changed list, or this very object if it has those values. No other instance is read."""
         differences = {identity: new for identity, new in changes.items() if self.find(identity) != new}
         if not differences:

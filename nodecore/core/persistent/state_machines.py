@@ -1,7 +1,6 @@
 """The replicated state machines of the three CP groups: instance lists, services and switches."""
 
 from collections.abc import Iterable
-from typing import Generic, TypeVar
 
 from msgspec.structs import replace
 
@@ -18,18 +17,16 @@ from cutheal.nodecore.core.model.datum_keys import (
 from cutheal.nodecore.core.model.records import Instances, Record, Service
 from cutheal.nodecore.core.store import canonical
 
-_Record = TypeVar("_Record", Instances, Service, commands.ChangedSwitches)
 
-
-class GroupRecords(Generic[_Record]):
+class GroupRecords[R: (Instances, Service, commands.ChangedSwitches)]:
     """The records of one group by key. They depend only on the sequence of applied commands."""
 
-    record_type: type[_Record]
+    record_type: type[R]
 
     def __init__(self) -> None:
-        self._records: dict[str, _Record] = {}
+        self._records: dict[str, R] = {}
 
-    def get(self, key: str) -> _Record | None:
+    def get(self, key: str) -> R | None:
         """Return the record under a key, or None if there is none."""
         return self._records.get(key)
 
@@ -47,7 +44,7 @@ class GroupRecords(Generic[_Record]):
             return Applied()
         return Applied(changed=((key, None),))
 
-    def _store(self, key: str, record: _Record, value: Record | None = None) -> Applied:
+    def _store(self, key: str, record: R, value: Record | None = None) -> Applied:
         self._records[key] = record
         return Applied(changed=((key, record),), value=value)
 

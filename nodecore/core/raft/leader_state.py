@@ -5,11 +5,8 @@ Section and figure numbers refer to Ongaro's dissertation on Raft.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from cutheal.nodecore.core.raft.member_state import MemberState
-
-_Number = TypeVar("_Number", int, float)
 
 
 @dataclass(slots=True)
@@ -44,7 +41,9 @@ class LeaderState:
         """Start replicating to a follower."""
         self.progress[follower] = Progress(next_index=self._state.log.last_index + 1, last_response_at=now)
 
-    def quorum_value(self, value_of: Callable[[Progress], _Number], own_value: _Number) -> _Number:
+    def quorum_value[Number: (int, float)](
+        self, value_of: Callable[[Progress], Number], own_value: Number
+    ) -> Number:
         """Return the highest value that a majority of the latest configuration has reached."""
         address = self._state.address
         values = sorted(

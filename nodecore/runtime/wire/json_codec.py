@@ -4,7 +4,7 @@ import json
 import re
 import time
 from collections.abc import Iterator, Mapping
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta
@@ -20,7 +20,6 @@ LenientInt = int | Annotated[str, Meta(pattern=_DIGITS)]
 MetadataJson = Annotated[dict[str, Any], Meta(extra_json_schema={"additionalProperties": {"type": "string"}})]
 """A JSON object of metadata. `to_metadata` converts its numbers and booleans to strings."""
 
-_Value = TypeVar("_Value")
 
 _FIELD_SEARCH_BYTES = 1000
 """How far before a syntax error to search for the name of a field."""
@@ -38,7 +37,9 @@ encode_json = msgspec.json.encode
 """Encode a value as compact UTF-8 JSON."""
 
 
-def decode_json(value_type: type[_Value], body: bytes | str | msgspec.Raw, name: str) -> _Value:
+def decode_json[ValueT, Value](
+    value_type: type[ValueT], body: bytes | str | msgspec.Raw, name: str
+) -> ValueT:
     """Decode JSON as `value_type`. Unknown fields are ignored, and lone surrogates are rejected.
 
     Raises:
@@ -54,7 +55,9 @@ def decode_json(value_type: type[_Value], body: bytes | str | msgspec.Raw, name:
         raise Malformed(f"{path}: expected JSON: {error}") from error
 
 
-def decode_json_entries(value_type: type[_Value], body: bytes, name: str) -> Iterator[tuple[str, _Value]]:
+def decode_json_entries[ValueT, Value](
+    value_type: type[ValueT], body: bytes, name: str
+) -> Iterator[tuple[str, ValueT]]:
     """Decode a JSON object entry by entry, so that only one value of a large object is decoded at a time."""
     for key, raw_value in decode_json(dict[str, msgspec.Raw], body, name).items():
         yield key, decode_json(value_type, raw_value, key)

@@ -6,7 +6,7 @@ lists in the OpenAPI document.
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -14,8 +14,6 @@ from cutheal.nodecore.core.model import records
 from cutheal.nodecore.runtime.wire import parameters
 from cutheal.nodecore.runtime.wire.checker_codec import parse_checker
 from cutheal.nodecore.runtime.wire.parameters import Parameters
-
-_Target = TypeVar("_Target", bound=Struct)
 
 FieldReader = Callable[[Parameters], object]
 """A function that computes the value of one field from the parameters of a request."""
@@ -81,7 +79,9 @@ _READER_BY_FIELD: Mapping[str, FieldReader] = {
 }
 
 
-def from_parameters(struct_type: type[_Target], given: Parameters, **custom_readers: FieldReader) -> _Target:
+def from_parameters[TargetT: Struct, Target: Struct](
+    struct_type: type[TargetT], given: Parameters, **custom_readers: FieldReader
+) -> TargetT:
     """Build a struct from request parameters. A field whose parameter is absent keeps its default.
 
     `custom_readers` compute the fields that are not in the table, or that mean something else in this struct.

@@ -26,7 +26,7 @@ WITHIN_S = 30
 class ScriptedNode:
     """Reports each of its `views` from the scaled second on that is its key. Its address is its name."""
 
-    def __init__(self, name: str, roster: "ScriptedRoster") -> None:
+    def __init__(self, name: str, roster: ScriptedRoster) -> None:
         self._roster = roster
         self.name = self.address = name
         self.views: dict[float, View | str] = {0: HEALTHY}

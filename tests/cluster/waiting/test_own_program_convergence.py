@@ -90,8 +90,8 @@ def test_a_page_that_is_not_json_ends_the_wait_unless_it_is_at_another_path(clus
 @dataclass
 class Branch:
     name: str
-    parent: "Branch | None" = None
-    children: list["Branch"] = field(default_factory=list)
+    parent: Branch | None = None
+    children: list[Branch] = field(default_factory=list)
 
 
 def tree_of_mappings(names):

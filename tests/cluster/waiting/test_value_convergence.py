@@ -125,7 +125,7 @@ VALUES = st.recursive(
 def are_equal(first, second):
     """Compare by brute force, independently of the code under test."""
     if isinstance(first, list | tuple) and isinstance(second, list | tuple):
-        return len(first) == len(second) and all(map(are_equal, first, second))
+        return len(first) == len(second) and all(map(are_equal, first, second, strict=False))
     if type(first) is not type(second):
         return False
     if isinstance(first, dict | set):

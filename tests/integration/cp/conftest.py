@@ -49,7 +49,7 @@ def check_scenario(record_property: Callable[[str, object], None]) -> CheckScena
     return check
 
 
-def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Print the summary lines. pytest calls this only if this directory was named on the command line."""
     runs = [
         (report.nodeid.rpartition("::")[2], value)

@@ -42,7 +42,7 @@ def run_replayer(mounts: Path) -> Iterator[ReplayerProcess]:
         replayer = ReplayerProcess(process)
         try:
             replayer("mount_ext4")
-        except (json.JSONDecodeError, BrokenPipeError):
+        except json.JSONDecodeError, BrokenPipeError:
             reason = process.communicate()[1].splitlines()[-1]
             pytest.skip(f"no ext4 can be mounted here: {reason}")
         replayer("power_off_ext4")

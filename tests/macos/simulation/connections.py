@@ -30,7 +30,7 @@ def _tcp_connections(pid):
 
     try:
         descriptors = _socket_descriptors(pid)
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         raise psutil.NoSuchProcess(pid) from None
     except PermissionError:
         raise psutil.AccessDenied(pid) from None

@@ -52,7 +52,7 @@ class LabHost:
         connection, _ = listener.accept()
         return self._keep(connection)
 
-    def connect_to(self, target: "LabHost", port: int) -> socket.socket:
+    def connect_to(self, target: LabHost, port: int) -> socket.socket:
         client = self.new_socket()
         client.connect((target.address, port))
         return client

@@ -1,6 +1,6 @@
 """Drives a single node's state machine directly, so that a test controls every event and the time."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from cutheal.nodecore.config import Limits, NodeConfig, Profile, Timings
 from cutheal.nodecore.core.model.answers import Answer, InstancesAnswer, Member, MemberState, StateAnswer
@@ -41,8 +41,6 @@ from cutheal.nodecore.core.model.operations import (
 from cutheal.nodecore.core.model.records import Datum, Instances
 from cutheal.nodecore.core.node import Node
 from tests.nodecore.core.builders import A0, S1, S2, S3, key
-
-MessageT = TypeVar("MessageT")
 
 
 class Driver:
@@ -123,7 +121,9 @@ class Driver:
     def set_members(self, *addresses: str) -> list[NodeEffect]:
         return self.feed(MembersChanged(addresses))
 
-    def take_calls(self, kind: type[MessageT], target: str | None = None) -> list[tuple[CallPeer, MessageT]]:
+    def take_calls[MessageT](
+        self, kind: type[MessageT], target: str | None = None
+    ) -> list[tuple[CallPeer, MessageT]]:
         """Remove and return the recorded peer calls of one type, each with its message."""
         calls = [
             (effect, effect.message)

@@ -200,7 +200,7 @@ def _call_application(application: Application, environ: dict[str, Any]) -> Wsgi
 def _contains(found: Any, expected: Any) -> bool:
     """Return whether `found` contains everything in `expected`, comparing lists element by element."""
     if isinstance(expected, list):
-        return len(found) == len(expected) and all(map(_contains, found, expected))
+        return len(found) == len(expected) and all(map(_contains, found, expected, strict=False))
     if not isinstance(expected, dict):
         return bool(found == expected)
     return all(

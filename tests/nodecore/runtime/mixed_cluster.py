@@ -36,7 +36,7 @@ class MixedCluster:
         self.nodes.append(node)
         return node
 
-    def start_all(self, *flags: str) -> "MixedCluster":
+    def start_all(self, *flags: str) -> MixedCluster:
         """Start both nodes, and wait until all three members consider each other UP."""
         for name in ("s1", "s2"):
             self.start(name, *flags)

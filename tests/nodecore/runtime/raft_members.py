@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TypeVar
 
 from cryptography.fernet import Fernet
 
@@ -34,8 +33,6 @@ SECRET = Fernet.generate_key().decode()
 
 NEVER_CAMPAIGNS = Timings(raft_election_min_s=10_000, raft_election_max_s=10_001, raft_connection_s=10_002)
 """Timings for a follower that never starts an election."""
-
-_T = TypeVar("_T")
 
 
 class GatedLists(NamingGroup):
@@ -94,7 +91,7 @@ class Member:
         return self.protocol.is_leader(GROUP)
 
 
-def _retry(request: Callable[[], _T]) -> _T:
+def _retry[TT, T](request: Callable[[], TT]) -> TT:
     # The tuple is true even if the result is not.
     (result,) = wait_for(
         "a response", lambda: (request(),), bool, TIMEOUT_S, tolerate=(NoLeader, OutcomeUnknown)

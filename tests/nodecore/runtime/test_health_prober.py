@@ -24,7 +24,7 @@ TCP = Checker()
 class BlockingProber:
     """Runs one health check per call and waits for its result."""
 
-    def __init__(self, probes: HealthProber, found: "queue.Queue[Probed]") -> None:
+    def __init__(self, probes: HealthProber, found: queue.Queue[Probed]) -> None:
         self.probes = probes
         self.found = found
 

@@ -155,7 +155,7 @@ def test_shutdown_finishes_in_flight_requests_on_both_ports(port: int) -> None:
         try:
             connected(address).close()
         # A reset means it was queued as the port closed.
-        except (ConnectionRefusedError, ConnectionResetError):
+        except ConnectionRefusedError, ConnectionResetError:
             return False
         return True
 

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import MISSING, fields, replace
-from typing import TypeVar
 
 from tests.nodecore.simulation.raft.schedule import RaftSchedule
 from tests.nodecore.simulation.schedule import Schedule
@@ -11,10 +10,10 @@ from tests.nodecore.simulation.schedule import Schedule
 CHUNK_SIZES = (8, 4, 2, 1)
 """The numbers of consecutive steps that are deleted at once."""
 
-AnySchedule = TypeVar("AnySchedule", Schedule, RaftSchedule)
 
-
-def minimize(schedule: AnySchedule, fails: Callable[[AnySchedule], object]) -> AnySchedule:
+def minimize[AnySchedule: (Schedule, RaftSchedule)](
+    schedule: AnySchedule, fails: Callable[[AnySchedule], object]
+) -> AnySchedule:
     """Return the simplest failing schedule that can be found. It may fail with a different violation."""
     while True:
         simpler = next((candidate for candidate in _simplifications(schedule) if fails(candidate)), None)
@@ -29,7 +28,7 @@ def as_code(schedule: Schedule | RaftSchedule) -> str:
     return re.sub(r"<(\w+\.\w+): '[^']*'>", r"\1", repr(schedule))
 
 
-def _simplifications(schedule: AnySchedule) -> Iterator[AnySchedule]:
+def _simplifications[AnySchedule: (Schedule, RaftSchedule)](schedule: AnySchedule) -> Iterator[AnySchedule]:
     """Yield variants with a default option, with fewer steps, or with a shorter or rounder delay."""
     for option in fields(schedule):
         # The steps refer to nodes by number, so the number of nodes cannot change.

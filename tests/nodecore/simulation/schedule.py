@@ -8,7 +8,6 @@ import random
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import permutations, product
-from typing import Generic, TypeVar
 
 from cutheal.nodecore.config import Profile
 
@@ -117,15 +116,13 @@ class Wait:
 
 Action = Write | Cut | Heal | Kill | Start | Pause | Resume | Leave | Rejoin | Wait
 
-_Action_co = TypeVar("_Action_co", covariant=True)
-
 
 @dataclass(frozen=True)
-class Step(Generic[_Action_co]):
+class Step[ActionT]:
     """An action, and its delay after the previous one."""
 
     after_s: float
-    action: _Action_co
+    action: ActionT
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -350,7 +350,7 @@ class RaftStore:
             reply = json.loads(response.read())
             if response.status == 200:
                 return reply
-        except (OSError, ValueError, http.client.HTTPException):
+        except OSError, ValueError, http.client.HTTPException:
             pass
         connection.close()
         return None

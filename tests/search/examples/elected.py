@@ -92,7 +92,7 @@ def post(link, path, message):
     try:
         connection.request("POST", path, json.dumps(message))
         return json.load(connection.getresponse())
-    except (OSError, HTTPException, ValueError):
+    except OSError, HTTPException, ValueError:
         return None
     finally:
         connection.close()

@@ -79,7 +79,7 @@ BENCHES: Mapping[str, tuple[str, Callable[[BenchRun], None], int]] = {
 """For each benchmark: its description, its function, and its default number of sample pairs."""
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register `cutheal bench NAME`."""
     parser = commands.add_parser(
         "bench",

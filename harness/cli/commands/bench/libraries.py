@@ -148,7 +148,7 @@ class _SelectorsLoop(EventLoop):
         super().__init__()
         self._selector = selectors.DefaultSelector()
 
-    def watch(self, file: "HasFileno", _events: int, on_ready: OnReady) -> None:
+    def watch(self, file: HasFileno, _events: int, on_ready: OnReady) -> None:
         self._selector.register(file, selectors.EVENT_READ, on_ready)
 
     def run(self) -> None:
@@ -168,7 +168,7 @@ class _AsyncioLoop(EventLoop):
         super().__init__()
         self._asyncio = asyncio.new_event_loop()
 
-    def watch(self, file: "HasFileno", _events: int, on_ready: OnReady) -> None:
+    def watch(self, file: HasFileno, _events: int, on_ready: OnReady) -> None:
         self._asyncio.add_reader(file.fileno(), on_ready, READ)
 
     def run(self) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from cutheal.harness.cli.commands.bench.countdown import Countdown
 from cutheal.harness.cli.commands.output import Progress
@@ -24,7 +24,6 @@ from cutheal.harness.resolver.clusters import resolve
 Medians = Mapping[str, Any]
 """The medians of a case: `measured`, `floor` and `ratio`."""
 
-T = TypeVar("T")
 
 INTERIM_INTERVAL_REAL_S = 10.0
 """How often a long measurement shows its results so far."""
@@ -37,22 +36,22 @@ class Goal(NamedTuple):
     is_met: Callable[[Medians], bool]
 
     @classmethod
-    def ratio_at_least(cls, limit: float) -> "Goal":
+    def ratio_at_least(cls, limit: float) -> Goal:
         """Require at least this ratio to the baseline."""
         return cls(f"ratio at least {limit:g}", lambda medians: medians["ratio"] >= limit)
 
     @classmethod
-    def ratio_at_most(cls, limit: float) -> "Goal":
+    def ratio_at_most(cls, limit: float) -> Goal:
         """Allow at most this ratio to the baseline."""
         return cls(f"ratio at most {limit:g}", lambda medians: medians["ratio"] <= limit)
 
     @classmethod
-    def at_most(cls, limit: float, description: str) -> "Goal":
+    def at_most(cls, limit: float, description: str) -> Goal:
         """Set an absolute limit, regardless of the baseline."""
         return cls(description, lambda medians: medians["measured"] <= limit)
 
     @classmethod
-    def overhead_at_most(cls, limit: float, description: str) -> "Goal":
+    def overhead_at_most(cls, limit: float, description: str) -> Goal:
         """Limit the difference from the baseline."""
         return cls(description, lambda medians: medians["measured"] - medians["floor"] <= limit)
 
@@ -142,7 +141,7 @@ class BenchRun:
         """Measure a subject and its baseline with two different functions."""
         self.compare_all([case], lambda: [(measured(), baseline())])
 
-    def compare_inputs(
+    def compare_inputs[T](
         self, case: BenchCase, measure: Callable[[T], float], measured: T, baseline: T
     ) -> None:
         """Measure a subject and its baseline with the same function."""

@@ -88,7 +88,7 @@ def _take_pair(project: Path, arguments: Sequence[str]) -> list[SamplePair]:
 @contextmanager
 def _running_pytest(
     project: Path, arguments: Sequence[str], *, on_one_cpu: bool = True
-) -> Iterator["subprocess.Popen[str]"]:
+) -> Iterator[subprocess.Popen[str]]:
     with subprocess.Popen(
         [sys.executable, "-m", "pytest", *arguments],
         cwd=project,
@@ -106,7 +106,7 @@ def _running_pytest(
             process.kill()
 
 
-def _cpu_ms(process: "subprocess.Popen[str]") -> float:
+def _cpu_ms(process: subprocess.Popen[str]) -> float:
     """Wait for pytest and return its user and system time. The kernel adds that up when a child is reaped."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     _await_success(process)
@@ -114,7 +114,7 @@ def _cpu_ms(process: "subprocess.Popen[str]") -> float:
     return (after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime) * 1000
 
 
-def _await_success(process: "subprocess.Popen[str]") -> None:
+def _await_success(process: subprocess.Popen[str]) -> None:
     output, _ = process.communicate(timeout=TIMEOUT_REAL_S)
     if process.returncode not in (0, NO_TESTS_COLLECTED):
         raise ConditionNotMet(f"pytest exited with {process.returncode}:\n{output}")

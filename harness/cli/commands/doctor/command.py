@@ -10,7 +10,7 @@ from cutheal.harness.cli.commands.doctor.interception import check_sweeps
 from cutheal.harness.cli.commands.output import ExitCode, add_json, print_result
 
 
-def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def add_command(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Register `cutheal doctor`."""
     parser = commands.add_parser(
         "doctor",

@@ -138,7 +138,7 @@ def _pids_left(directory: Path) -> float:
     """Return how many more tasks the cgroup allows, or infinity if it has no limit."""
     try:
         return int((directory / "pids.max").read_text()) - int((directory / "pids.current").read_text())
-    except (OSError, ValueError):  # There is no pids controller, or its limit is "max".
+    except OSError, ValueError:  # There is no pids controller, or its limit is "max".
         return float("inf")
 
 

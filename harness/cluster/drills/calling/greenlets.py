@@ -4,11 +4,9 @@ import sys
 import threading
 from collections.abc import Callable
 from traceback import StackSummary, extract_stack
-from typing import Any, TypeVar
+from typing import Any
 
 from cutheal.harness.machine.waits.interruption import CallBlocked, shut_down_awaited_connections
-
-T = TypeVar("T")
 
 BLOCKED_REAL_S = 10
 
@@ -31,7 +29,7 @@ class GreenletCalls:
         self._gevent = sys.modules["gevent"]
         self._caller: Any = None
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Return the result of a function. Raises CallBlocked if it was interrupted."""
         self._caller = self._gevent.getcurrent()
         try:

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Generator
 from concurrent.futures import Future
 from functools import partial
 from traceback import StackSummary
-from typing import Any, TypeVar
+from typing import Any
 
 from cutheal.execution.coroutines import resolve_in_test_loop
 from cutheal.harness.cluster.drills.calling.greenlets import GreenletCalls, is_patched
@@ -14,8 +14,6 @@ from cutheal.harness.machine.waits.interruption import InterruptibleCalls
 from cutheal.output.stacks import stack_of_coroutine
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
-
-T = TypeVar("T")
 
 
 class UserFunction:
@@ -28,7 +26,7 @@ class UserFunction:
         self._task: asyncio.Future[object] | None = None
         self._awaitable: object = None
 
-    def call(self, convert: Callable[[object], T], *arguments: object) -> T:
+    def call[T](self, convert: Callable[[object], T], *arguments: object) -> T:
         """Return the converted result. A lazy result does its work only then. Raises CallBlocked."""
         return self._calls.call(lambda: convert(self._result(arguments)))
 

@@ -84,7 +84,7 @@ class Event(Enum):
     CRASHED = "after a crash {}"
     POWER_LOST = "after a power loss {}"
 
-    def of(self, *subjects: Node | str | int) -> "Moment":
+    def of(self, *subjects: Node | str | int) -> Moment:
         """Return the moment after this event, given one subject for each `{}`."""
         return Moment(self, tuple(each.name if isinstance(each, Node) else each for each in subjects))
 

@@ -85,7 +85,7 @@ class Keys:
         self.stories[key] = story
         return key
 
-    def fork(self) -> "Keys":
+    def fork(self) -> Keys:
         """Return a copy whose new keys are not checked here, and still differ from those of the original."""
         other = copy(self)
         other.stories, other.first_values, other.skipped = dict(self.stories), dict(self.first_values), {}

@@ -135,7 +135,7 @@ class ScenarioRun:
             for number, name in enumerate(names):
                 first = new_label(stage.keys, value_kb * KB_BYTES) if value_kb else stage.keys.new_value()
                 values = (first, stage.keys.new_value(), None, stage.keys.new_value())
-                threads.send(map(partial(Change, name), keys[number :: len(names)], values))
+                threads.send(map(partial(Change, name), keys[number :: len(names)], values, strict=False))
             threads.await_end(stage.real_s(UPDATE_WAIT), is_long_as_a_rule=True)
             yield
 

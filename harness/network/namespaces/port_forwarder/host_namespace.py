@@ -10,7 +10,7 @@ import socket
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from cutheal.harness.machine.kernel import namespaces
 from cutheal.harness.machine.sockets.sockets import SocketTable
@@ -18,8 +18,6 @@ from cutheal.harness.network.namespaces.tun_device import make_network
 
 SocketFactory = Callable[[int, int, int], socket.socket]
 """Creates a socket in some network namespace, given its family, type and protocol."""
-
-T = TypeVar("T")
 
 
 class HostNamespace(NamedTuple):
@@ -52,7 +50,7 @@ class NamespaceThread:
 
         return HostNamespace(name, addresses, tun_fd, socket_table, new_socket), namespace_fd
 
-    def _call_in(self, namespace_fd: int, function: Callable[[], T]) -> T:
+    def _call_in[T](self, namespace_fd: int, function: Callable[[], T]) -> T:
         def enter_and_call() -> T:
             namespaces.enter(namespace_fd, "the network namespace of a host")
             return function()

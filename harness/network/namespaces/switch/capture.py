@@ -58,7 +58,7 @@ class Capture(Struct, frozen=True):
     packets: list[CapturedPacket]
 
     @classmethod
-    def read(cls, path: Path) -> "Capture":
+    def read(cls, path: Path) -> Capture:
         """Read a file that `dump` has written."""
         return msgpack.decode(path.read_bytes(), type=cls)
 

@@ -41,7 +41,7 @@ class Route:
 
     source: str
     target: str
-    reverse: "Route" = field(init=False, repr=False)
+    reverse: Route = field(init=False, repr=False)
     target_fd: int = DETACHED
     """The TUN device of the target."""
     passed: int = 0

@@ -92,9 +92,9 @@ class RouteRules:
 
     requests: RulesByKind = field(default_factory=dict)
     replies: RulesByKind = field(default_factory=dict)
-    by_port: dict[int, "RouteRules"] = field(default_factory=dict)
+    by_port: dict[int, RouteRules] = field(default_factory=dict)
 
-    def for_ports(self, ports: Iterable[int]) -> "RouteRules":
+    def for_ports(self, ports: Iterable[int]) -> RouteRules:
         """Return the rules of the first of these ports that has its own, or else those for all ports."""
         return next((self.by_port[port] for port in ports if port in self.by_port), self)
 

@@ -109,7 +109,7 @@ class SwitchServer:
                 fds = []  # the switch owns it now
                 connection.sendall(ATTACHED)
                 return
-        except (ValueError, KeyError, TypeError, IndexError, OSError):
+        except ValueError, KeyError, TypeError, IndexError, OSError:
             traceback.print_exc(file=sys.stderr)
         for fd in fds:
             os.close(fd)

@@ -40,7 +40,7 @@ class Destination(NamedTuple):
     port: int
 
     @classmethod
-    def at(cls, protocol: str, address: str) -> "Destination":
+    def at(cls, protocol: str, address: str) -> Destination:
         """Return the destination with an address such as "127.0.0.1:7000"."""
         return cls(protocol, *socket_address(address))
 

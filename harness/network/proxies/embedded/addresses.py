@@ -101,5 +101,5 @@ def _parse_port(text: str) -> int:
         raise BadAddress(f"address {text}: invalid port")
     try:
         return socket.getservbyname(text, "tcp")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise BadAddress(f"lookup tcp/{text}: unknown port") from None

@@ -170,7 +170,7 @@ class Proxy:
         self.enabled = True
         try:
             self._upstreams = upstream_addresses(self.upstream)
-        except (BadAddress, NotLoopback):
+        except BadAddress, NotLoopback:
             self._upstreams = []
         self._listener = Listener(self._loop, sock, self._accept, leads_to=next(iter(self._upstreams), None))
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from secrets import token_hex
-from typing import Annotated, Any, NoReturn, TypeVar
+from typing import Annotated, Any, NoReturn
 from urllib.parse import quote
 
 import msgspec
@@ -36,7 +36,6 @@ Int64 = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
 _SURROGATE = re.compile("[\ud800-\udfff]")
 """JSON can contain an unpaired surrogate, but UTF-8 cannot encode one."""
 
-T = TypeVar("T")
 
 PathNames = Mapping[str, str]
 """The names of the `proxy` and the `toxic` in a request's path, as far as it has them."""
@@ -245,7 +244,7 @@ class Routes:
         return proxy
 
 
-def _look_up(items: Mapping[str, T], name: str, noun: str) -> T:
+def _look_up[T](items: Mapping[str, T], name: str, noun: str) -> T:
     if name not in items:
         raise NotFound(f"{noun} not found")
     return items[name]
@@ -283,7 +282,7 @@ def _apply_update(config: ToxicConfig, update: ToxicUpdate) -> None:
         config.toxicity = update.toxicity
 
 
-def _parse_body(body: bytes, type_: type[T]) -> T:
+def _parse_body[T](body: bytes, type_: type[T]) -> T:
     """Parse JSON as Go does: `null` sets no fields, and anything after the first value is ignored."""
     try:
         value, _ = _DECODER.raw_decode(body.decode("utf-8", "replace").lstrip(" \t\r\n"))

@@ -24,7 +24,7 @@ class VerificationResult(Struct, frozen=True):
     seen: tuple[Cell, ...] = ()
     mismatches: tuple[str, ...] = ()
 
-    def __add__(self, other: "VerificationResult") -> "VerificationResult":
+    def __add__(self, other: VerificationResult) -> VerificationResult:
         return VerificationResult(
             self.expected + other.expected, self.seen + other.seen, self.mismatches + other.mismatches
         )

@@ -79,14 +79,14 @@ class RoundTrip(Struct, frozen=True):
         """The outcomes of connect, request and reply, in that order."""
         return self.connect, self.request, self.reply
 
-    def masked_by(self, expected: "RoundTrip") -> "RoundTrip":
+    def masked_by(self, expected: RoundTrip) -> RoundTrip:
         """Return a copy in which each step is NOT_PROBED if it is so in `expected`."""
         if StepOutcome.NOT_PROBED not in expected.steps:
             return self
         pairs = zip(self.steps, expected.steps, strict=True)
         return RoundTrip(*(wanted if wanted is StepOutcome.NOT_PROBED else seen for seen, wanted in pairs))
 
-    def matches(self, expected: "RoundTrip") -> bool:
+    def matches(self, expected: RoundTrip) -> bool:
         """Return whether every step that was observed has the expected outcome."""
         if self == expected:
             return True
@@ -128,7 +128,7 @@ class Reading(Struct, frozen=True, kw_only=True):
             text += f"({self.configured.code})"
         return f"({text})" if self.evidence is Evidence.LINK_SERVER else text
 
-    def describe_mismatch(self, expected: "Reading") -> str | None:
+    def describe_mismatch(self, expected: Reading) -> str | None:
         """Return how this reading differs from the expected one, or None if it does not."""
         on_new = _describe_mismatch(self.new, expected.new)
         on_existing = _describe_mismatch(self.existing, expected.existing)
@@ -224,7 +224,7 @@ def format_table(
         values = [cells.get((source, target), "") for target in targets]
         rows.append([source, *values])
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    return ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows]
 
 
 class FaultNotApplied(CuthealError):

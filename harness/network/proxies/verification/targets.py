@@ -9,7 +9,6 @@ import json
 import socket
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache, partial
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -33,8 +32,6 @@ from cutheal.harness.network.proxies.verification.probe_recorder import (
 from cutheal.harness.network.proxies.verification.probe_rounds import ProbeExchange, run_round
 from cutheal.harness.programs.protocol import PROBE_PATH, Probing
 from cutheal.outcomes.errors import CuthealError
-
-T = TypeVar("T")
 
 CONTROL_TIMEOUT_S = 2.0
 START_TIMEOUT_S = 10.0
@@ -202,7 +199,7 @@ class Targets:
         self._greeting_bytes[id(function)] = recorded.greeting_bytes
         self._protocols[target.endpoint][target.channel] = recorded
 
-    def _retry_while_starting(
+    def _retry_while_starting[T](
         self, description: str, attempt: Callable[[], T], retry_on: type[Exception] = TargetNotAnswering
     ) -> T:
         try:

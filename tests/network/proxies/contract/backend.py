@@ -77,7 +77,7 @@ class Connection:
 class Route:
     """The proxy `p`, which listens on `listen`, and its upstream."""
 
-    server: "Server"
+    server: Server
     listen: str
     listener: Listener
 

@@ -34,12 +34,12 @@ class ToxicDriver:
         self.out: list[tuple[float, bytes]] = []
         self.is_closed = False
 
-    def put(self, *data: bytes, ended: bool = False) -> "ToxicDriver":
+    def put(self, *data: bytes, ended: bool = False) -> ToxicDriver:
         self.queue.chunks.extend(Chunk(piece, self.now) for piece in data)
         self.queue.ended = ended
         return self
 
-    def run(self, seconds: float = 0.0) -> "ToxicDriver":
+    def run(self, seconds: float = 0.0) -> ToxicDriver:
         """Advance the clock, stopping at each time that the toxic waits for."""
         end = self.now + seconds
         while not self.is_closed:

@@ -51,10 +51,10 @@ class Network:
             targets, "accepts", lambda host, port, _: not self.routes[address_text(host, port)].connect_error
         )
 
-    def connections_to(self, address: str) -> list["Connection"]:
+    def connections_to(self, address: str) -> list[Connection]:
         return [each for each in self.connections if each.address == socket_address(address)]
 
-    def open_connections(self) -> list["Connection"]:
+    def open_connections(self) -> list[Connection]:
         return [each for each in self.connections if each.is_open]
 
     def serve(self, request: bytes, arrives_at: float) -> bytes:
@@ -69,7 +69,7 @@ class Network:
             body = json.dumps({"seen": {name: arrived.get(name) for name in body.split(",")}})
         return f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
 
-    def _connect(self, address: tuple[str, int], _timeout_s: float) -> "Connection":
+    def _connect(self, address: tuple[str, int], _timeout_s: float) -> Connection:
         connection = Connection(self)
         if error := connection.connect_ex(address):
             raise OSError(error, "cannot connect")

@@ -8,7 +8,7 @@ import itertools
 import json
 import zlib
 from collections import deque
-from collections.abc import Callable  # noqa: TC003 - standard library imports are cheap
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -137,7 +137,7 @@ class SimulatedCluster:
             _arm(disk, fault)
         try:
             storage, stored = self._recovery.recover(address, disk)
-        except (Crash, OSError):
+        except Crash, OSError:
             self._crash(address, fault)
             return
         disk.operations_until_crash = None
@@ -216,7 +216,7 @@ class SimulatedCluster:
                     self._perform(process, effect)
                 if not process.pending_effects:
                     self._finish_step(process)
-        except (Crash, OSError):
+        except Crash, OSError:
             self._crash(address, fault)
             return
         process.is_busy = False

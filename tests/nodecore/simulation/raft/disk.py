@@ -2,7 +2,7 @@
 
 import errno
 import random
-from collections.abc import Callable  # noqa: TC003 - standard library imports are cheap
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -62,11 +62,11 @@ class SimulatedDisk:
         inode = self._names.get(path.name)
         return None if inode is None else bytes(inode.cached)
 
-    def open(self, path: Path) -> "SimulatedFile":
+    def open(self, path: Path) -> SimulatedFile:
         self.begin_operation("open")
         return SimulatedFile(self, self._names[path.name])
 
-    def create(self, path: Path) -> "SimulatedFile":
+    def create(self, path: Path) -> SimulatedFile:
         self.begin_operation("create")
         inode = self._names[path.name] = Inode()
         self._directory_versions.append(dict(self._names))
@@ -112,7 +112,7 @@ class SimulatedDisk:
         for inode in self._names.values():
             inode.evict_clean_pages()
 
-    def after_power_loss(self) -> "SimulatedDisk":
+    def after_power_loss(self) -> SimulatedDisk:
         """Return a new disk with what a power loss at this moment could leave behind."""
         survivor = SimulatedDisk(self.rng)
         survival_rate = self.rng.choice((0.0, 0.5, 0.5, 1.0))

@@ -33,7 +33,7 @@ class SimulatedSocket:
     def fileno(self) -> int:
         return self._descriptor
 
-    def accept(self) -> tuple["SimulatedSocket", None]:
+    def accept(self) -> tuple[SimulatedSocket, None]:
         return self.backlog.popleft(), None
 
     def close(self) -> None:

@@ -129,7 +129,7 @@ def correct_order(request):
 def buggy_login(request):
     try:
         Member.objects.get(name="ann")
-    except (Member.DoesNotExist, DatabaseError):
+    except Member.DoesNotExist, DatabaseError:
         return HttpResponse(status=401)
     return HttpResponse()
 

@@ -108,7 +108,7 @@ async def correct_order(session: Session):
 async def buggy_login(session: Session):
     try:
         (await session.execute(select(Member).filter_by(name="ann"))).one()
-    except (NoResultFound, DBAPIError):
+    except NoResultFound, DBAPIError:
         return Response(status_code=401)
     return Response(status_code=200)
 

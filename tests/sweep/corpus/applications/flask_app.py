@@ -100,7 +100,7 @@ def correct_order():
 def buggy_login():
     try:
         session.execute(select(Member).filter_by(name="ann")).one()
-    except (NoResultFound, DBAPIError):
+    except NoResultFound, DBAPIError:
         return "", 401
     return "", 200
 

@@ -23,7 +23,7 @@ def retrying(operation):
     for attempts_left in (1, 0):
         try:
             return operation()
-        except (redis.ConnectionError, psycopg.OperationalError):
+        except redis.ConnectionError, psycopg.OperationalError:
             if not attempts_left:
                 raise
     return None

@@ -35,7 +35,7 @@ def correct_order():
 def buggy_login():
     try:
         store.get("session")
-    except (redis.RedisError, psycopg.Error):
+    except redis.RedisError, psycopg.Error:
         return 401
     return 200
 

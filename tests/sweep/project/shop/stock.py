@@ -69,7 +69,7 @@ def buggy_take_ticket():
                     return False
                 pipeline.multi()
                 pipeline.set("ticket", "taken").execute()
-            except (redis.WatchError, redis.ConnectionError):
+            except redis.WatchError, redis.ConnectionError:
                 continue
             return True
     return False
