@@ -319,7 +319,8 @@ class HttpClient:
         for cookie in reply.cookies:
             headers["Set-Cookie"] = cookie
         response: Any = addinfourl(BytesIO(), headers, self.url + path)
-        self._session().cookies.extract_cookies(response, Request(self.url + path))
+        with response:
+            self._session().cookies.extract_cookies(response, Request(self.url + path))
 
     def _record(self, since_ns: int, method: str, target: str, status: int | None) -> None:
         if self._own_requests is None:

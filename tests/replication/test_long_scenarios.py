@@ -88,7 +88,7 @@ def test_the_largest_accepted_sizes_are_kept_until_the_end(cluster_factory, monk
 
 def test_a_key_that_the_recovery_cannot_read_is_found(cluster_factory):
     cluster = cluster_of(cluster_factory, long_bugs.LengthOfKeyInOneByte)
-    with pytest.raises(NodeDied, match="ubyte"):
+    with pytest.raises(NodeDied, match="255"):
         cluster.check_replication("unusual_data", KEYS, stories=["largest-key"], for_s=0.3)
 
 

@@ -182,7 +182,12 @@ def _with_libraries(paths):
     """Return the paths, plus the shared libraries that their executables and extension modules need."""
     files = [path for root in paths for path in ([root] if root.is_file() else root.rglob("*.so*"))]
     ldd_output = subprocess.run(["ldd", *files], capture_output=True, text=True, check=False).stdout
-    wanted = {*paths, *(Path(path) for path in re.findall(r"(/[^\s:]+) \(0x", ldd_output))}
+    # The cache leads the loader to libraries outside its usual directories, such as those of a newer GCC.
+    wanted = {
+        Path("/etc/ld.so.cache"),
+        *paths,
+        *(Path(path) for path in re.findall(r"(/[^\s:]+) \(0x", ldd_output)),
+    }
     merged = {path.parent.resolve() / path.name for path in wanted if path.exists()}  # /lib is /usr/lib
     return sorted(path for path in merged if merged.isdisjoint(path.parents))
 
