@@ -14,7 +14,7 @@ import pytest
 # pytester unloads what a test has imported first, and a second copy of requests rejects its own cookie jars.
 import requests  # noqa: F401
 
-from tests import idle_faults, inconclusive, linux_only, quiet_summary, skip_policy
+from tests import idle_faults, inconclusive, linux_only, quiet_summary, skip_policy, slow_examples
 from tests.fixtures.warm_pytest import WarmPytest
 
 pytest_plugins = ["pytester"]
@@ -48,6 +48,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(idle_faults)
     config.pluginmanager.register(inconclusive)
     config.pluginmanager.register(linux_only)
+    config.pluginmanager.register(slow_examples)
     if config.pluginmanager.hasplugin("hypothesispytest") and not config.getoption("--hypothesis-profile"):
         _load_hypothesis_profile()
     config.addinivalue_line("markers", "takes_long: its file takes 10 s or more, so it is scheduled early")

@@ -12,7 +12,8 @@ import pytest
 from cutheal.fixtures.configuration import requirement_ids
 from tests import skip_policy
 from tests.pages import ROOT
-from tests.suites import FURTHER_SCENARIO, SUITES, TESTPATHS, suite_of
+from tests.slow_examples import SLOW_RECIPES
+from tests.suites import FURTHER, QUICK, SUITES, TESTPATHS, USUAL
 
 SCRIPT = ROOT / ".ci" / "run"
 
@@ -26,9 +27,11 @@ def files_with_tests(directory):
     return [*directory.rglob("test_*.py"), *directory.rglob("*_test.py")]
 
 
-def suites_by_file():
-    files = [path for directory in ("tests", "examples") for path in files_with_tests(ROOT / directory)]
-    return {path: suite_of(str(path.relative_to(ROOT))) for path in files}
+def suites_of(path, marks):
+    def is_in(paths):
+        return any(path.is_relative_to(ROOT / each) for each in paths)
+
+    return [s for s in SUITES.values() if s.marks == marks and is_in(s.paths) and not is_in(s.left_out)]
 
 
 def test_ci_begins_with_the_readmes_test_command():
@@ -50,46 +53,23 @@ def test_the_full_run_contains_the_usual_one():
     assert steps("--all")[: len(usual)] == usual
 
 
-def test_every_test_belongs_to_a_suite_that_ci_runs():
-    """A mark only moves a test from its file's suite to another one. The step `test` runs the quick suite."""
-    assert [path for path, suite in suites_by_file().items() if suite is None] == []
+def test_every_test_belongs_to_one_suite_that_ci_runs():
+    """The step `test` runs the quick suite, and the step `macos` its own directory."""
+    files = [path for directory in ("tests", "examples") for path in files_with_tests(ROOT / directory)]
+    files = [path for path in files if not path.is_relative_to(ROOT / "tests/macos")]
+    assert [path for path in files if len(suites_of(path, USUAL)) != 1] == []
+    assert [path for path in files if len(suites_of(path, FURTHER)) != 1] == []
     assert SUITES.keys() - set(steps("--all")) == {"quick"}
-    assert suite_of("tests/new_package/test_it.py") is None
 
 
-def test_every_path_of_a_suite_exists():
-    """pytest ignores a missing entry of `testpaths`, so a renamed file would leave the quick suite."""
-    paths = [*TESTPATHS, *(path for suite in SUITES.values() for path in suite.paths)]
+def test_every_listed_path_exists():
+    """pytest ignores a missing entry of `testpaths`, so a renamed directory would leave the quick suite."""
+    paths = [*TESTPATHS, *(f"examples/test_{name}.py" for name in SLOW_RECIPES)]
     assert [path for path in paths if not list(ROOT.glob(path))] == []
 
 
-def test_the_usual_run_has_tests_of_every_package():
-    usual, suites = {"quick", *steps()}, suites_by_file()
-    assert {path.parent for path in suites if suites[path] in usual} == {path.parent for path in suites}
-
-
-def test_the_usual_run_has_the_start_and_a_failover_of_every_system_and_the_drills_of_two():
-    file = "tests/systems/test_it.py"
-    assert "failovers" in steps()
-    assert suite_of(file, ["slow", "systems", "essential"]) == "failovers"
-    assert suite_of(file, ["slow", "systems", "drill", "common_system"]) == "failovers"
-    assert suite_of(file, ["slow", "systems", "drill"]) == "systems"
-
-
-@pytest.mark.parametrize("name", SUITES)
-def test_every_mark_by_which_a_suite_selects_is_in_use(name):
-    """Otherwise, the tests that the suite was meant to take would run in another one, at another level."""
-    suite = SUITES[name]
-    marks = set().union(*suite.marks) - {FURTHER_SCENARIO}
-    paths = [ROOT / path for path in suite.paths] if marks else []
-    files = [file for path in paths for file in (path.rglob("*.py") if path.is_dir() else [path])]
-    assert [
-        mark for mark in marks if not any(f"pytest.mark.{mark}" in file.read_text() for file in files)
-    ] == []
-
-
 def test_the_quick_suite_has_a_test_of_every_requirement():
-    quick = [path.read_text() for path, suite in suites_by_file().items() if suite == "quick"]
+    quick = [path.read_text() for name in QUICK for path in files_with_tests(ROOT / name)]
     marks = re.findall(r"mark\.requirement\((.*?)\)", "".join(quick))
     assert set(requirement_ids.ALL) - set(re.findall(r"R\w+", " ".join(marks))) == set()
 

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.usefixtures("warm_launchers")
 DEAF_TOXIPROXY = Path(__file__).parent.parent / "doubles" / "deaf_toxiproxy"
 
 
+@pytest.mark.slow
 @pytest.mark.requirement("R22", "R23", "R24")
 @pytest.mark.parametrize(("flags", "verify_by"), [([], "versions"), (["--verify-by=checksums"], "checksums")])
 def test_json_output_has_nodes_phases_and_link_matrices(

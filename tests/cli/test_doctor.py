@@ -24,6 +24,7 @@ JSON_NAMES = (
 )
 
 
+@pytest.mark.slow
 def test_json_has_every_check_and_names_the_leftovers_of_killed_runs(tmp_path: Path) -> None:
     """The leftovers are a dead run's directory, a directory without an owner, and a process of the dead run.
 

@@ -40,6 +40,7 @@ def test_a_procedure_is_repeated_from_its_beginning_and_its_node_is_started_once
     assert new.api.get("/").text == "s3"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "condition"), [(None, "running"), ("kill", "killed"), ("isolate", "terminated")]
 )
@@ -112,6 +113,7 @@ def test_a_command_line_may_name_a_node_that_has_been_removed(cluster_factory):
     assert cluster["s2"].plan.links == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("netns", [False, pytest.param(True, marks=pytest.mark.needs_linux)])
 @pytest.mark.parametrize(("like", "cut_off_from"), [(None, {"s3"}), ("s3", {"s1", "s2"})])
 def test_a_new_node_takes_one_side_of_an_active_cut(cluster_factory, netns, like, cut_off_from):

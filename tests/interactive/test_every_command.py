@@ -115,6 +115,7 @@ def test_the_sessions_have_every_command() -> None:
     assert in_help - set(CONSOLE_COMMANDS) == {step.line for step in PROMPT_ONLY}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("session", SESSIONS)
 def test_the_control_api_runs_and_saves_each_command(session: Session, tmp_path: Path) -> None:
     with running_cluster(session.arguments, tmp_path) as client:
@@ -142,6 +143,7 @@ def test_the_prompt_runs_and_saves_each_command(session: Session, tmp_path: Path
     assert_has_steps_in_order(tmp_path / "test_found.py", session)
 
 
+@pytest.mark.slow
 def test_a_saved_test_restarts_the_node_that_its_own_failover_has_killed(tmp_path: Path) -> None:
     """The name of that node differs from run to run."""
     with running_cluster(["--cp"], tmp_path) as client:

@@ -231,6 +231,7 @@ def test_a_drag_that_is_canceled_or_misses_a_link_cuts_nothing(
     assert [command["command"] for command in sent] == ["ask"]
 
 
+@pytest.mark.slow
 def test_saving_shows_its_steps_and_cannot_be_started_twice(
     browser: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

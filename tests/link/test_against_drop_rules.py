@@ -35,6 +35,7 @@ def play(*arguments):
     return json.loads(done.stdout)
 
 
+@pytest.mark.slow
 def test_both_ends_see_the_same_as_behind_drop_rules():
     results = play("--seeds", "8")
     for result in results:

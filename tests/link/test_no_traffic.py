@@ -124,6 +124,7 @@ def test_broken(server, kind, later):
 """
 
 
+@pytest.mark.slow
 def test_a_cut_that_affects_no_traffic_even_after_a_wait_fails_its_test(inner):
     result = inner("-rf", test=PROJECT)
     assert failed_tests(result) == {"test_bypassed", "test_left_active", "test_broken[reset-idles]"}

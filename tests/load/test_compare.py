@@ -153,6 +153,7 @@ def refused(before: Path, now: Path, capsys: pytest.CaptureFixture[str]) -> str:
     return printed.err
 
 
+@pytest.mark.slow
 def test_charts_are_rendered_as_png_and_svg(tmp_path: Path) -> None:
     """The title keeps Chinese characters, dollar signs and a very long test ID."""
     test = r"test_数据.py::test_reads[^\\d+$-^\\w+$]" + "x" * 500

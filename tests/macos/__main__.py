@@ -100,7 +100,7 @@ def main(arguments: list[str]) -> int:
     command = arguments
     if not arguments or arguments[0].startswith("-"):
         os.chdir(ROOT)
-        command = ["pytest", "-n", "4", "--links", "toxiproxy", *CORE_TESTS, *arguments]
+        command = ["pytest", "-n", "4", "--links", "toxiproxy", "-m", "", *CORE_TESTS, *arguments]
     if sys.platform == "darwin":
         return run(command, Path(sys.executable).parent)
     resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))

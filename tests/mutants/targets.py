@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from tests.suites import SUITES
+from tests.suites import QUICK
 
 
 class Suite(Struct, frozen=True):
@@ -70,7 +70,7 @@ NODECORE = Target(
 
 def quick_tests_in(*directories: str) -> tuple[str, ...]:
     """Return a part of the quick suite, which is the suite that the mutants measure."""
-    return tuple(path for path in SUITES["quick"].paths if path.startswith(directories))
+    return tuple(path for path in QUICK if path.startswith(directories))
 
 
 HARNESS = Target(
@@ -82,7 +82,6 @@ HARNESS = Target(
     suites=(
         Suite("waits", quick_tests_in("tests/cluster", "tests/machine"), TOXIPROXY),
         Suite("proxies", ("tests/faults", "tests/network/proxies"), TOXIPROXY),
-        Suite("fixtures", quick_tests_in("tests/fixtures"), TOXIPROXY, is_traced=False, min_timeout_s=30),
         PROGRAM,
         INTEGRATION,
     ),

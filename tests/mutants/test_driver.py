@@ -74,6 +74,7 @@ def killers_in_order_of_lines(project: Path) -> list[str | None]:
     return [mutant.killed_by and mutant.killed_by.partition("::")[2] for mutant in mutants]
 
 
+@pytest.mark.slow
 def test_repeatable_failures_and_hangs_kill_and_survivors_meet_newer_tests(project: Path) -> None:
     assert run_driver(project) == 0
     assert killers_in_order_of_lines(project) == ["test_checked", None, "test_hangs", None]

@@ -31,6 +31,7 @@ def test_a_cut_is_probed_only_on_the_ports_that_are_open(cluster_factory):
     assert codes == ["rrr", "(rrr/ccc)"]
 
 
+@pytest.mark.slow
 @pytest.mark.takes_long
 def test_an_unexpectedly_closed_port_is_reported_by_name(cluster_factory):
     """Its number is random, and would mean nothing to the user."""

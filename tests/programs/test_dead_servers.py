@@ -51,6 +51,7 @@ def end_server(cluster, path):
     wait_for("the server to exit", lambda: not linux.is_running(pids[-1]), bool, WITHIN_S)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("netns", [False, True], ids=["proxies", "namespaces"])
 @pytest.mark.parametrize("script", LEAVES_PROCESSES.values(), ids=LEAVES_PROCESSES.keys())
 def test_a_dead_server_is_a_crash_although_other_processes_live(start, script, netns):

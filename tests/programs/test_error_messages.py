@@ -126,6 +126,7 @@ def test_a_startup_timeout_names_the_readiness_condition(cluster_factory, runs, 
         cluster_factory(program=ExternalProgram(runs, boot_real_s=0.5, ready=ready), nodes=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("runs", "ready", "advice"),
     [

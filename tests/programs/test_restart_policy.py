@@ -62,6 +62,7 @@ def check_fault_lasts(worker: SteeredWorker, fault: str) -> None:
     worker.wait_logged("working", starts + 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("form", [form for form in FORMS if form != "daemon"])
 def test_a_node_returns_without_its_children(

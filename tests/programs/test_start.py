@@ -98,6 +98,7 @@ def test_worker(cluster_factory):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("shop", "tests"), [(SHOP, TESTS), (JOBS, JOB_TESTS)], ids=["servers", "Celery"])
 def test_code_that_runs_in_nodes_is_counted_by_coverage(tmp_path, shop, tests):
     """Under coverage, nodes are shut down gracefully, so that they write their data."""

@@ -74,6 +74,7 @@ def fields_of(value: Any, path: str = "") -> Iterator[tuple[str, type]]:
 @pytest.mark.slow
 @pytest.mark.takes_long
 @pytest.mark.parametrize(("release", "suite"), SWEEPS)
+@pytest.mark.essential
 def test_accepted_findings_stay_accepted_and_the_report_keeps_its_fields(
     project: SampleProject, release: str, suite: str
 ) -> None:

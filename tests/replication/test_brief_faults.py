@@ -21,6 +21,7 @@ def cluster_of(cluster_factory, monkeypatch):
     )
 
 
+@pytest.mark.slow
 @needs_disks
 @pytest.mark.parametrize(
     "store", [disk_errors.ExitingPrimary, pytest.param(disk_errors.ExitingQuorum, marks=pytest.mark.slow)]
@@ -64,6 +65,7 @@ def test_damage_in_the_middle_of_a_log_is_found(cluster_factory, bug):
         cluster_factory(program=changing_raft(bug), disk=True).check_replication("brief_faults", KEYS)
 
 
+@pytest.mark.slow
 @needs_disks
 def test_only_the_node_whose_disk_fails_may_exit(cluster_of):
     with pytest.raises(NodeDied, match=r"\A[^\n]* s1 "):
@@ -116,6 +118,7 @@ def test_updating_changes_each_existing_key_once_and_does_not_wait_for_a_paused_
     assert earlier.issuperset(updated)
 
 
+@pytest.mark.slow
 @on_store()
 def test_fill_makes_the_data_of_a_returning_node_grow(cluster):
     def fill(run):

@@ -23,6 +23,7 @@ def test_a_prolonged_wait_does_not_hide_a_crash(cluster):
         cluster.check_replication("clock_skew", KEYS, stories=["skew-many-updates"])
 
 
+@pytest.mark.slow
 @on_store(WaitsBetweenSyncs, netns=True)
 def test_namespace_mode_passes_a_store_that_waits_for_a_time_of_day(cluster):
     assert cluster.check_replication("clock_skew", KEYS).verdict == "passed"

@@ -64,6 +64,7 @@ def test_a_cluster_without_disks_is_refused_before_any_write(cluster, scenario):
     assert cluster.check_replication(scenario, KEYS, durable=False).verdict == "not applicable"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_run")
 def test_a_store_that_never_syncs_survives_crashes_and_fails_a_power_loss(cluster_factory):
     cluster = cluster_of(cluster_factory, quirks.LastWriterWins)
@@ -78,6 +79,7 @@ def test_a_store_that_never_syncs_survives_crashes_and_fails_a_power_loss(cluste
     assert [write.value for write in at_point[: len(recorded)]] == [write.value for write in recorded]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_run")
 def test_a_store_that_syncs_survives_a_power_loss(cluster_factory):
     cluster = durable_cluster(cluster_factory, durable.DurableQuorum)
@@ -95,6 +97,7 @@ def test_a_torn_tail_that_was_not_cut_off_shows_at_the_second_restart(cluster_fa
         cluster.check_replication("power_loss", KEYS, conflicts="latest", **BRIEFLY)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_run")
 def test_a_node_has_to_start_from_every_point(cluster_factory):
     cluster = cluster_of(cluster_factory, quirks.RewritesItsStateInPlace)
@@ -102,6 +105,7 @@ def test_a_node_has_to_start_from_every_point(cluster_factory):
         cluster.check_replication("crash_points", KEYS, **BRIEFLY)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_run")
 def test_further_exits_at_a_failed_point_are_no_second_failure(cluster_factory):
     for _ in range(5):  # On a busy machine, an ordinary kill in the recording can already meet the bug.
@@ -125,6 +129,7 @@ def test_a_change_that_was_acknowledged_before_a_point_must_not_be_lost(cluster_
     assert findings_of(cluster) & {"lost", "resurrected"}
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_run")
 @pytest.mark.cutheal_accept("outside-state")
 def test_a_store_with_its_data_elsewhere_is_not_tested(cluster_factory):

@@ -37,6 +37,7 @@ def is_down(cluster, *names):
     return [node.name for node in cluster.nodes if not node.is_running] in [[name] for name in names]
 
 
+@pytest.mark.slow
 @on_store(leader=lambda _api: "s1")
 @pytest.mark.cutheal_accept("no-successor")
 def test_a_majority_that_takes_no_write_in_a_failover_is_a_violation(cluster):
@@ -67,6 +68,7 @@ class Pairs(DistributedSystem):
         return None if old.is_running else self.explanation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("explanation", "verdict"),
     [
@@ -88,6 +90,7 @@ def is_slowed(cluster):
     return any("slow" in fault.description for fault in cluster.faults)
 
 
+@pytest.mark.slow
 @on_store()
 def test_a_node_that_takes_no_write_while_another_is_away_gets_a_note(cluster):
     write = refusing_while(lambda: is_down(cluster, "s3"))
@@ -101,6 +104,7 @@ def test_a_node_that_takes_no_write_while_another_is_away_gets_a_note(cluster):
 # ---- wipes ----
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("quirk", "scenario", "durable"),
     [
@@ -118,6 +122,7 @@ def test_a_wipe_that_leaves_the_data_has_tested_nothing(cluster_factory, quirk, 
     assert notes_with("no node was emptied", result)
 
 
+@pytest.mark.slow
 @on_store(quirks.HidesItsJournalElsewhere)
 @pytest.mark.cutheal_accept("outside-state")
 def test_a_file_elsewhere_that_may_be_an_export_is_a_gap_too(cluster):
@@ -126,6 +131,7 @@ def test_a_file_elsewhere_that_may_be_an_export_is_a_gap_too(cluster):
     assert notes_with("s3.db", result)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "durable",
     [
@@ -162,6 +168,7 @@ def test_earlier_data_that_vanishes_from_all_nodes_is_a_violation(cluster, entry
     assert (result.verdict, note.split()[-1]) == ("failed", entry)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("data", ["/keys", None])
 @pytest.mark.cutheal_accept("changed-data")
 def test_an_agreed_value_that_changes_without_a_write_is_a_violation(cluster_factory, data):
@@ -205,6 +212,7 @@ def test_a_write_with_an_unknown_outcome_is_not_repeated_and_excuses_a_replayed_
     assert {writes.count(write) for write in unknown if write in writes} == {1}
 
 
+@pytest.mark.slow
 @on_store(quirks.NeverElects, leader=lambda _api: "s1")
 def test_a_check_that_raises_leaves_only_facts_for_a_test_that_expects_its_error(cluster):
     write = refusing_while(lambda: cluster["s2"].pid != first_pid)
@@ -217,6 +225,7 @@ def test_a_check_that_raises_leaves_only_facts_for_a_test_that_expects_its_error
 # ---- rounds that are played again ----
 
 
+@pytest.mark.slow
 @on_store(quirks.GivesUpOnSlowLinks)
 def test_a_catch_up_that_has_missed_its_moment_is_played_again(cluster):
     result = cluster.check_replication("crash_in_catch_up", KEYS, stories=["bulk-update"], for_s=1)
@@ -224,6 +233,7 @@ def test_a_catch_up_that_has_missed_its_moment_is_played_again(cluster):
     assert len({fault.description for fault in cluster.faults if "slow" in fault.description}) > 1
 
 
+@pytest.mark.slow
 @pytest.mark.needs_linux
 @pytest.mark.parametrize("netns", [False, True], ids=["proxies", "namespaces"])
 def test_a_store_without_replies_has_none_to_lose(cluster_factory, netns):

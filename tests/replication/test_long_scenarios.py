@@ -92,6 +92,7 @@ def test_a_key_that_the_recovery_cannot_read_is_found(cluster_factory):
         cluster.check_replication("unusual_data", KEYS, stories=["largest-key"], for_s=0.3)
 
 
+@pytest.mark.slow
 def test_a_value_that_the_peers_cannot_read_is_found(cluster_factory):
     cluster = cluster_of(cluster_factory, long_bugs.PeersRejectLargeMessages, data=None)
     with pytest.raises(AssertionError, match="message too large") as failure:
@@ -110,6 +111,7 @@ def test_a_long_partition_outlasts_the_patience_of_a_leader(cluster_factory):
     assert "lost" in findings_of(cluster)
 
 
+@pytest.mark.slow
 def test_a_long_partition_kills_the_odd_node_and_writes_to_both_halves_until_its_end(cluster_factory):
     cluster = cluster_factory(program=program_of("elections"), nodes=3)
     assert (
@@ -136,6 +138,7 @@ def test_a_replica_that_cannot_catch_up_fails_with_its_own_words(cluster_factory
     assert findings_of(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_backlog")
 @pytest.mark.parametrize("data", ["/keys", None], ids=["with_data", "without_data"])
 def test_a_replica_that_is_only_slow_gets_a_note(cluster_factory, monkeypatch, data):
@@ -146,6 +149,7 @@ def test_a_replica_that_is_only_slow_gets_a_note(cluster_factory, monkeypatch, d
     assert any("within_s to catch up" in note for note in result.notes)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_backlog")
 def test_a_refused_size_is_left_out_and_the_result_has_the_measured_volume(cluster_factory):
     cluster = cluster_of(cluster_factory, long_bugs.RefusesLargeValues)
@@ -155,6 +159,7 @@ def test_a_refused_size_is_left_out_and_the_result_has_the_measured_volume(clust
     assert any("150 changes and 3.0 MB" in note for note in result.notes)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_backlog")
 def test_a_large_value_that_the_replication_damages_is_found_by_reads_alone(cluster_factory):
     cluster = cluster_of(cluster_factory, long_bugs.ReplicationCutsLargeValues, data=None)

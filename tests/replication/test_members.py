@@ -44,6 +44,7 @@ def names_of(nodes):
     return [node.name for node in nodes]
 
 
+@pytest.mark.slow
 @on_correct_store
 @pytest.mark.parametrize(
     ("scenario", "members"),
@@ -171,6 +172,7 @@ def test_the_clients_of_a_check_follow_the_members(cluster):
     assert [fault.name for fault in history.faults if "s2" in fault.name] == ["s2 killed", "s2 removed"]
 
 
+@pytest.mark.slow
 @pytest.mark.cluster(program=with_bug("NewNodeCopiesNothing"), nodes=3)
 @pytest.mark.parametrize("leaves", [False, True])
 def test_a_check_fails_for_an_added_node_that_never_replicates(cluster, leaves):
@@ -185,6 +187,7 @@ def test_a_check_fails_for_an_added_node_that_never_replicates(cluster, leaves):
         grow()
 
 
+@pytest.mark.slow
 @on_correct_store
 def test_a_new_node_that_leaves_during_a_fault_is_a_gap(cluster):
     with cluster.check("eventual", KEYS) as clients:

@@ -44,6 +44,7 @@ def stories_played(cluster):
     return {re.sub(r"-\d+-\d+.*", "", key) for key in keys} - {"first-write", "first-delete"}
 
 
+@pytest.mark.slow
 def test_the_summary_says_each_weakness_once_and_has_the_facts_with_v(inner, pytester):
     pytester.makepyfile(test_store=INNER_TESTS)
     result = inner("-v", "-k", "not idle")
@@ -72,6 +73,7 @@ def test_the_summary_recommends_nothing_after_all_scenarios():
     assert {name for names in SCENARIOS_BY_KIND.values() for name in names} <= {row[1] for row in rows}
 
 
+@pytest.mark.slow
 def test_a_check_that_has_tested_nothing_fails_its_test_and_has_that_in_its_row(inner, pytester):
     pytester.makepyfile(test_store=INNER_TESTS)
     for options, outcome in (([], "failed"), (["--cutheal-accept=idle-fault"], "passed")):
@@ -102,6 +104,7 @@ def test_a_healthy_check_reports_only_its_steps(cluster, monkeypatch):
     assert [line for line in lines if "waiting" in line or "update-1-" in line] == []
 
 
+@pytest.mark.slow
 @on_store()
 def test_the_summary_has_the_measured_duration_of_the_longest_fault(cluster):
     """`flapping` keeps no fault for as long as `for_s`."""
@@ -122,6 +125,7 @@ def names_s1(_api):
     return "s1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "reads",
     [
@@ -159,6 +163,7 @@ def test_a_node_that_gets_only_some_changes_is_not_called_stuck(cluster):
     assert failure_of(cluster, "partition", stories=["update", "delete"]).startswith("The nodes differ")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "has_come_back",
     [
@@ -173,6 +178,7 @@ def test_a_value_is_said_to_come_back_only_if_its_delete_had_an_effect(cluster, 
     assert ("came back" in headline) is has_come_back
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("story", ["update", "delete"])
 @on_store(quirks.RefusesWhatItAppliesDuringACut)
 def test_a_refused_change_that_took_effect_is_shown_with_its_response(cluster, story):
@@ -180,6 +186,7 @@ def test_a_refused_change_that_took_effect_is_shown_with_its_response(cluster, s
     assert re.search(r"404.*5xx.*Indeterminate", message)
 
 
+@pytest.mark.slow
 @on_store(quirks.DropsDeletesWhenAlone)
 def test_a_failure_prints_the_call_that_plays_only_its_story(cluster):
     with pytest.raises(AssertionError) as failure:
@@ -191,6 +198,7 @@ def test_a_failure_prints_the_call_that_plays_only_its_story(cluster):
     assert f'"{story}-1-' in str(failure.value)
 
 
+@pytest.mark.slow
 @on_store(quirks.KeepsDeletesWithAColonToItself)
 def test_a_predicate_leaves_a_known_bug_out(cluster):
     result = cluster.check_replication(
@@ -219,6 +227,7 @@ def test_a_failure_says_that_the_second_part_of_a_story_was_skipped(cluster):
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "is_advised",
     [

@@ -43,6 +43,7 @@ def shared(cluster):
         yield client
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "verdict",
     [pytest.param("not tested", marks=on_store(data=None)), pytest.param("passed", marks=on_store())],

@@ -46,6 +46,7 @@ class NeverFormsAgain(DistributedSystem):
         return Clients(connect=lambda node: HttpClient(node.address), store={}, replicated=replicated)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [

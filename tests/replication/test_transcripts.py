@@ -63,6 +63,7 @@ def transcript_of(history, *, has_changes):
     return "".join(f"{line}\n" for _, line in sorted(events))
 
 
+@pytest.mark.slow
 @on_store()
 @pytest.mark.parametrize("scenario", LONG_ROUNDS)
 def test_a_scenario_follows_its_transcript(cluster, scenario):
@@ -117,6 +118,7 @@ def with_short_rounds(scenario, *marks, **options):
     return pytest.param(scenario, marks=[on_store(leader=lambda _api: "s1", **options), *marks])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "scenario",
     [
@@ -131,6 +133,7 @@ def test_a_scenario_with_short_rounds_follows_its_transcript(cluster, scenario):
     assert_recorded(scenario, outline_of(read_history(cluster.histories[-1])))
 
 
+@pytest.mark.slow
 @on_store()
 def test_clients_write_before_and_while_a_node_catches_up_on_a_backlog(cluster):
     cluster.check_replication("concurrent_clients", KEYS, stories=["stream-create"])

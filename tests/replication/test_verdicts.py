@@ -46,6 +46,7 @@ def test_without_contents_a_key_that_nothing_has_changed_is_read_again_after_a_f
     assert {finding.kind for finding in conclusion_of(cluster).findings} == {"diverged"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("data", ["/keys", None])
 def test_a_node_has_to_serve_reads_after_the_heal_without_a_restart(cluster_factory, data):
     store = program(quirks.make_app, {"QUIRK": "FailsReadsAfterACut"}, data=data)
@@ -66,6 +67,7 @@ def test_a_key_that_differs_from_the_start_hides_no_other_key(cluster):
         cluster.check_replication("no_fault", KEYS, for_s=0.3, within_s=0.5)
 
 
+@pytest.mark.slow
 @on_store(quirks.ForgetsDeletesInARestart, data=None)
 def test_deletes_have_to_survive_a_restart(cluster):
     with pytest.raises(AssertionError, match=r"\A.*restarted") as failure:
@@ -75,12 +77,14 @@ def test_deletes_have_to_survive_a_restart(cluster):
     assert [story for story in failing if story not in str(failure.value)] == []
 
 
+@pytest.mark.slow
 @on_store(quirks.ReadOnlyAfterARestart)
 def test_restarted_nodes_have_to_take_writes(cluster):
     with pytest.raises(AssertionError, match=r"restarted\n.*503"):
         cluster.check_replication("no_fault", KEYS, **BRIEFLY)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "story"),
     [
@@ -95,6 +99,7 @@ def test_a_node_that_takes_changes_only_late_in_a_fault_has_to_keep_them(cluster
     assert (kind, story) in {(finding.kind, re.sub(r"-1-\d+", "", finding.key)) for finding in findings}
 
 
+@pytest.mark.slow
 @on_store(quirks.GoesOnAlone)
 def test_a_fault_outlasts_the_changes_that_a_node_takes_late(cluster):
     write_times = []
@@ -108,6 +113,7 @@ def test_a_fault_outlasts_the_changes_that_a_node_takes_late(cluster):
     assert healed_at - max(at for at in write_times if at < healed_at) >= 0.5
 
 
+@pytest.mark.slow
 @on_store(quirks.GoesOnAlone)
 def test_a_node_that_takes_changes_late_gets_no_conflict_that_the_application_avoids(cluster):
     result = cluster.check_replication("partition", KEYS, conflicts="avoid", for_s=1)
@@ -148,6 +154,7 @@ def test_a_primary_passes_with_the_arguments_that_its_failure_names(cluster_fact
     assert conclusion_of(cluster).verdict == "yes"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("leader", "note_count"), [("s1", 0), ("s2", 1), (False, 1)])
 def test_refusals_get_no_note_if_only_the_named_leader_takes_writes(cluster_factory, leader, note_count):
     store = program(quirks.make_app, {"QUIRK": "Silent"}, leader=lambda _api: leader)
@@ -157,6 +164,7 @@ def test_refusals_get_no_note_if_only_the_named_leader_takes_writes(cluster_fact
     assert sum("nodes=['s1']" in note for note in result.notes) == note_count
 
 
+@pytest.mark.slow
 @on_store(quirks.Silent)
 @pytest.mark.cutheal_accept("idle-fault")
 def test_a_check_whose_cuts_have_met_no_traffic_has_tested_nothing(cluster):
@@ -176,6 +184,7 @@ def test_a_check_whose_cuts_have_met_no_traffic_has_tested_nothing(cluster):
         assert phrase in " ".join(result.notes)
 
 
+@pytest.mark.slow
 @on_store(quirks.PlainKeysOnly)
 def test_unusual_data_is_left_out_if_the_node_that_is_sent_it_refuses_it(cluster):
     result = cluster.check_replication("unusual_data", KEYS, for_s=0.3)
@@ -197,6 +206,7 @@ def test_replication_has_to_keep_unusual_data_intact(cluster, story):
     assert conclusion_of(cluster).verdict == "no"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "expected",
     [
@@ -241,6 +251,7 @@ def test_a_node_may_refuse_both_the_update_and_the_delete_of_a_key(cluster):
     assert cluster.check_replication("no_fault", KEYS, for_s=0.3).verdict == "passed"
 
 
+@pytest.mark.slow
 @on_store(quirks.RevivesValuesAfterTheLastRestart)
 def test_a_deleted_value_must_not_return_after_every_node_has_lost_its_data(cluster):
     with pytest.raises(AssertionError, match=r"(?s)\A[^\n]*s1 had restarted.*last-delete") as failure:
@@ -250,6 +261,7 @@ def test_a_deleted_value_must_not_return_after_every_node_has_lost_its_data(clus
     assert "nodes=" not in str(failure.value)
 
 
+@pytest.mark.slow
 @on_store(quirks.DropsBulkAfterTheLastRestart)
 def test_a_backlog_must_not_be_lost_while_the_nodes_restart_in_turn(cluster):
     plan = ReplicationPlan(
@@ -259,6 +271,7 @@ def test_a_backlog_must_not_be_lost_while_the_nodes_restart_in_turn(cluster):
         check_replication(cluster.parts, plan)
 
 
+@pytest.mark.slow
 @on_store(quirks.RefillsWithoutBulk, data=None)
 def test_without_contents_a_restarted_node_has_to_show_a_backlog_again(cluster):
     plan = ReplicationPlan(
@@ -268,6 +281,7 @@ def test_without_contents_a_restarted_node_has_to_show_a_backlog_again(cluster):
         check_replication(cluster.parts, plan)
 
 
+@pytest.mark.slow
 def test_a_node_must_not_fall_silent_during_the_last_hold(cluster_factory, monkeypatch):
     hold, silent = agreement._hold, []
 
@@ -287,6 +301,7 @@ def test_a_node_must_not_fall_silent_during_the_last_hold(cluster_factory, monke
     silent.clear()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["partition", "bridge"])
 @pytest.mark.cutheal_accept("outside-state")
 def test_a_value_that_crosses_a_partition_means_that_nothing_was_tested(cluster_factory, tmp_path, scenario):
@@ -304,6 +319,7 @@ def own_write(api, key, value):
     WRITE(api, key, value)
 
 
+@pytest.mark.slow
 @on_store(quirks.Sharded)
 @pytest.mark.parametrize("functions", [{}, {"write": own_write}], ids=["ours", "user"])
 def test_a_sharded_store_is_sent_the_stories_of_the_keys_that_it_can_take(cluster, functions):
@@ -324,6 +340,7 @@ def test_contents_that_never_change_are_a_gap(cluster):
     assert (result.verdict, ["data=" in note for note in result.notes]) == ("not tested", [True])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("quirk", [quirks.RenewsLeases, quirks.RenewsLeasesNamedLikeKeys])
 def test_unrelated_entries_may_keep_changing(cluster_factory, quirk):
     cluster = cluster_factory(program=program(quirks.make_app, {"QUIRK": quirk.__name__}), nodes=3)
@@ -357,6 +374,7 @@ def ignore_404(api, key):
         DELETE(api, key)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("advice", "delete"),
     [
@@ -386,6 +404,7 @@ def delete_all_records(api, key):
         DELETE(api, name)
 
 
+@pytest.mark.slow
 @on_store()
 def test_records_with_assigned_ids_pass_if_every_node_reads_the_same_one(cluster):
     def check(choose):
@@ -402,6 +421,7 @@ def test_records_with_assigned_ids_pass_if_every_node_reads_the_same_one(cluster
         check(lambda records: next(iter(records)))
 
 
+@pytest.mark.slow
 @pytest.mark.cluster(program=program(primary.make_app), nodes=3)
 @pytest.mark.cutheal_accept("unstated-promise")
 def test_a_failover_without_a_successor_has_tested_nothing(cluster):

@@ -21,6 +21,7 @@ def cluster_of(cluster_factory, store):
     )
 
 
+@pytest.mark.slow
 def test_a_client_that_is_matched_by_its_index_is_found_although_followers_forward_slowly(cluster_factory):
     with pytest.raises(AssertionError, match="pending writes"):  # noqa: PT012
         for _ in range(ATTEMPTS):

@@ -19,6 +19,7 @@ def test_nodecore(cluster):
 """
 
 
+@pytest.mark.slow
 def test_the_headline_of_a_scaled_cluster_has_the_duration_of_its_bar(inner, pytester, page):
     pytester.makepyfile(test_store=FAILING_TEST)
     result = inner("--cutheal-bundles=bundles")

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from cutheal.harness import cli
 from cutheal.harness.cli.commands.machines import search_on
 from cutheal.harness.cli.commands.output import ExitCode
@@ -19,6 +21,7 @@ def run_python(*argv: str, directory: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run([sys.executable, *argv], cwd=directory, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.slow
 def test_a_failure_on_one_machine_is_copied_home_although_another_cannot_start(inner: InnerRun) -> None:
     inner.prepare(
         test="""

@@ -88,6 +88,7 @@ def test_notes(cluster):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.takes_long
 def test_a_test_with_direct_fault_calls_is_shrunk_too(
     examples: Path, capsys: pytest.CaptureFixture[str]
@@ -120,6 +121,7 @@ def replicate(link, note):  # The fix retries until the note is delivered.
 """
 
 
+@pytest.mark.slow
 def test_a_failure_that_no_longer_reproduces_is_reported_and_leaves_no_file(
     examples: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -138,6 +140,7 @@ def test_a_failure_that_no_longer_reproduces_is_reported_and_leaves_no_file(
     assert "no directory" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_a_budget_too_small_for_one_run_still_produces_a_failing_test(
     inner: InnerRun, examples: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -166,6 +169,7 @@ def test_inconclusive_runs_are_reported_with_their_cause(
     assert not list(examples.glob("*minimized*"))
 
 
+@pytest.mark.slow
 @pytest.mark.takes_long
 def test_a_failure_that_needs_a_reused_cluster_keeps_only_the_age_that_it_needs(
     examples: Path, capsys: pytest.CaptureFixture[str]
@@ -205,6 +209,7 @@ def test_survives(cluster):
 """
 
 
+@pytest.mark.slow
 def test_a_crash_is_the_same_failure_whichever_call_reports_it(
     inner: InnerRun, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -23,6 +23,7 @@ STARTS = "echo up && exec sleep 600"
 STARTS_ONLY_AT_NORMAL_SPEED = f"grep -q 'TracerPid:.0' /proc/self/status && {STARTS}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("script", "timeout_s", "speed", "reason"),
     [

@@ -42,6 +42,7 @@ def run_command(capsys: Capture, *argv: str) -> tuple[int, dict[str, Any]]:
     return code, json.loads(capsys.readouterr().out)
 
 
+@pytest.mark.slow
 @pytest.mark.takes_long
 @pytest.mark.usefixtures("examples")
 def test_a_write_lost_only_on_a_reused_cluster_fails_the_search_and_is_replayed(capsys: Capture) -> None:

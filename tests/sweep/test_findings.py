@@ -91,6 +91,7 @@ def test_partial_writes_and_4xx_statuses_are_found_and_their_twins_are_not(
         assert finding["explanation"][0] in repeated.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("client", "advice"),
     [("correct", []), ("without_timeout", ["no_timeout"]), ("without_idle_check", ["dead_connections"])],

@@ -18,6 +18,7 @@ pytestmark = pytest.mark.takes_long
 MARK = '@pytest.mark.sweep_fault("lose_replies", reset=True, at="shop/stock.py"{})'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "body"),
     [
@@ -65,6 +66,7 @@ def test_a_test_whose_body_cannot_be_found_is_named(shop: SampleProject) -> None
     ]
 
 
+@pytest.mark.slow
 def test_hypothesis_replaying_an_example_is_no_retry(shop: SampleProject) -> None:
     write_tests(
         shop,
@@ -90,6 +92,7 @@ def test_a_program_gets_faults_only_if_the_project_runs_it(shop: SampleProject) 
     assert [(site["label"], site["frames"][0]["function"]) for site in sites] == [("INCR", "count")]
 
 
+@pytest.mark.slow
 def test_pytest_timeout_times_each_run_of_a_marked_test_and_not_the_wait_for_its_worker(
     shop: SampleProject,
 ) -> None:
@@ -109,6 +112,7 @@ def test_pytest_timeout_times_each_run_of_a_marked_test_and_not_the_wait_for_its
     assert "1 failed, 1 passed" in run.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("parameter", "selection", "summary"),
     [("redis", "", "2 passed"), ("redis", "[memory]", "1 passed"), ("rediss", "", "2 errors")],
@@ -127,6 +131,7 @@ def test_a_mark_with_a_parameter_applies_to_that_case_which_must_exist(
     assert summary in shop.pytest(f"{OWN}::test_a{selection}").output.splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_the_workers_of_each_sweep_share_a_new_temporary_directory(shop: SampleProject) -> None:
     write_tests(
         shop,

@@ -42,6 +42,7 @@ def pin_all(shop: SampleProject, path: str, run: PytestRun) -> None:
     shop.edit(path, "@pytest.mark.parametrize", f"{marks}@pytest.mark.parametrize")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "expected"), [("checks/job_checks.py", JOB_FINDINGS), ("checks/api_checks.py", API_FINDINGS)]
 )
@@ -191,6 +192,7 @@ def test_a_thread_that_ends_is_reported_although_the_test_then_hangs(shop: Sampl
     assert (finding["kind"], finding["failure"]) == ("no_recovery", "the test hung")
 
 
+@pytest.mark.slow
 def test_a_connection_that_a_fixture_has_opened_need_not_recover(sql_shop: SampleProject) -> None:
     sql_shop.write("shop/own.py", "def count(connection): connection.execute('SELECT * FROM orders')")
     sql_shop.write(
@@ -209,6 +211,7 @@ def test_a_connection_that_a_fixture_has_opened_need_not_recover(sql_shop: Sampl
     assert (run.findings, run.statuses) == ([], ["tried"])
 
 
+@pytest.mark.slow
 def test_a_call_that_writes_two_tables_needs_a_transaction(sql_shop: SampleProject) -> None:
     pytest.importorskip("psycopg2")
     sql_shop.write(

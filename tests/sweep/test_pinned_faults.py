@@ -192,6 +192,7 @@ def test_login(client, twin):
 """
 
 
+@pytest.mark.slow
 def test_a_marked_test_without_assertions_fails_on_a_partial_write_or_a_4xx_status(
     sql_shop: SampleProject,
 ) -> None:

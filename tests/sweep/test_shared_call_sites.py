@@ -155,6 +155,7 @@ def sweep(shop: SampleProject, client: str, tests: str, *arguments: str) -> Pyte
     return shop.sweep("checks/own_checks.py", *arguments)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encryption", ["tls", "plain"])
 def test_a_later_round_trip_of_one_call_gets_a_fault(shop: SampleProject, encryption: str) -> None:
     pytest.importorskip("trustme")
@@ -163,6 +164,7 @@ def test_a_later_round_trip_of_one_call_gets_a_fault(shop: SampleProject, encryp
     assert (finding["kind"], finding["cause"]["function"]) == ("unsafe_retry", "in_one_call")
 
 
+@pytest.mark.slow
 def test_the_requests_of_a_writer_thread_are_told_apart_and_the_untried_ones_named(
     shop: SampleProject,
 ) -> None:
@@ -172,6 +174,7 @@ def test_the_requests_of_a_writer_thread_are_told_apart_and_the_untried_ones_nam
     assert ["unsafe_retry"] in [spot["checks"] for spot in run.report["operations"][0]["blind_spots"]]
 
 
+@pytest.mark.slow
 def test_a_grpc_retry_is_found_at_its_caller_although_it_is_not_always_sent(shop: SampleProject) -> None:
     pytest.importorskip("grpc")
     run = sweep(shop, GRPC_CLIENT, GRPC_TESTS)

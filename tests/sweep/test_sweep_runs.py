@@ -29,6 +29,7 @@ def functions_of_sites(report: dict) -> set[str]:
     return {site["site"]["frames"][0]["function"].split(".")[0] for site in report["sites"]}
 
 
+@pytest.mark.slow
 def test_setup_and_teardown_get_no_faults(shop: SampleProject) -> None:
     write_tests(
         shop,
@@ -59,6 +60,7 @@ def test_setup_and_teardown_get_no_faults(shop: SampleProject) -> None:
     assert (run.exit_code, set(run.statuses)) == (0, {"tried"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tests", "reason"),
     [
@@ -100,6 +102,7 @@ def test_session_fixtures_are_set_up_once_and_torn_down(shop: SampleProject) -> 
     assert (shop.path / "events").read_text() == "up down"
 
 
+@pytest.mark.slow
 def test_a_worker_that_a_fault_kills_is_replaced(shop: SampleProject) -> None:
     write_tests(
         shop,
@@ -164,6 +167,7 @@ def test_a():
 """
 
 
+@pytest.mark.slow
 def test_the_reset_hook_removes_what_a_fault_has_left(shop: SampleProject) -> None:
     write_tests(shop, LEAVES_DATA)
     hook = "from shop.clients import store\ndef {}(): store.flushdb()\n"
@@ -235,6 +239,7 @@ def test_c(): stock.correct_replace_cart("a")
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [
@@ -293,6 +298,7 @@ def test_a_new_finding_outranks_a_gap(shop: SampleProject) -> None:
     assert (run.report["is_complete"], run.exit_code) == (False, 1)
 
 
+@pytest.mark.slow
 def test_accepted_findings_survive_edits_to_other_lines(shop: SampleProject) -> None:
     arguments = ["checks/stock_checks.py", "--cutheal-sweep-only=buggy_lock"]
     before = shop.sweep(*arguments, "--cutheal-sweep-accept").finding_in("test_buggy_lock")
@@ -303,6 +309,7 @@ def test_accepted_findings_survive_edits_to_other_lines(shop: SampleProject) -> 
     assert (after["key"], after["fault"], run.exit_code) == (before["key"], before["fault"], 0)
 
 
+@pytest.mark.slow
 def test_parallel_workers_pose_as_xdist_workers(shop: SampleProject) -> None:
     shop.write(
         "conftest.py",
@@ -368,6 +375,7 @@ def test_a_finding_in_a_child_process_joins_the_group_of_the_same_request(shop: 
     assert [len(group["findings"]) for group in shop.sweep(OWN).report["groups"]] == [2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "named"),
     [

@@ -1,5 +1,7 @@
 """Writes that a sweep cannot check are gaps, unless they cannot hide a bug."""
 
+import pytest
+
 from tests.sweep.sample_project import PytestRun, SampleProject
 
 LEDGER = """
@@ -54,6 +56,7 @@ def unchecked(run: PytestRun) -> set[str]:
     return {write["site"]["frames"][0]["function"] for write in run.report["writes"] if write["remedy"]}
 
 
+@pytest.mark.slow
 def test_a_write_through_plain_sqlite3_is_a_gap_that_an_entry_or_an_exemption_closes(shop: SampleProject):
     tests = "def test_charge(): ledger.charge(ledger.open_ledger())"
     run = sweep(shop, tests)
@@ -71,6 +74,7 @@ def test_a_write_through_aiosqlite_is_a_gap(shop: SampleProject):
     assert [write["site"]["label"] for write in run.report["writes"] if write["remedy"]] == ["INSERT bills"]
 
 
+@pytest.mark.slow
 def test_a_write_through_aiosqlite_is_a_gap_only_if_it_avoids_sqlalchemy(shop: SampleProject):
     shop.write("shop/invoices.py", INVOICES)
     tests = """

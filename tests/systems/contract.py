@@ -1,7 +1,7 @@
 """The contract that every ready-made system keeps. Each test file subclasses `Contract` for its systems.
 
 The tests of one system share a cluster, and each leaves it formed.
-Run them with `tox -e failovers,systems`.
+Run them with `tox -e servers,systems`.
 """
 
 import os
@@ -67,7 +67,6 @@ def wait_for_writes(cluster, clients) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 class Contract:
     system: ClassVar[ReadyMade]
     """It has the settings with which no acknowledged write is lost."""
@@ -220,7 +219,6 @@ class Contract:
                 cluster.check("register")
 
     @pytest.mark.parametrize("event", DRILLS)
-    @pytest.mark.drill
     def test_a_careful_client_recovers_in_a_drill(self, cluster, event):
         if self.is_drilled_at_one_address:
             servers = cluster.primary_url, [cluster.primary_address]
@@ -308,7 +306,6 @@ class OperatedContract(Contract):
     """Opens the usual client with its defaults at a URL."""
 
     @pytest.mark.parametrize("event", ["switchover", "silence"])
-    @pytest.mark.drill
     def test_a_careless_client_does_not_recover_in_a_drill(self, cluster, event):
         with type(self).careless(cluster.primary_url) as write, pytest.raises(NotRecovered) as caught:
             cluster.drill(event, write, within_real_s=2)

@@ -40,7 +40,6 @@ def log_in_to_rabbitmq(host, port, user):
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 @pytest.mark.parametrize(
     ("system", "application", "fail_to_log_in"),
     [

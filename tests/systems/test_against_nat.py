@@ -11,7 +11,7 @@ from cutheal import systems
 from tests.pages import ROOT
 from tests.systems.contract import require
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = pytest.mark.slow
 
 IN_NAMESPACE = ["unshare", "--net", *(["--map-current-user", "--keep-caps"] if os.geteuid() else [])]
 

@@ -92,7 +92,6 @@ def test_postgres_starts_after_a_crash_that_has_left_its_lock_file_empty(cluster
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 def test_a_standby_that_still_waits_for_its_copy_stops_at_once(cluster_factory, monkeypatch):
     monkeypatch.setattr("cutheal.harness.cluster.nodes.lifecycle.SERVICE_STOP_REAL_S", 3600)
     cluster = cluster_factory(program=require(Postgres()))
@@ -104,7 +103,6 @@ def test_a_standby_that_still_waits_for_its_copy_stops_at_once(cluster_factory, 
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 def test_patroni_stops_postgres_itself_and_so_does_the_node_in_maintenance_mode(cluster_factory):
     cluster = cluster_factory(program=require(Patroni()))
     successor = assert_standby_gets_the_shutdown_checkpoint(cluster)
@@ -117,7 +115,6 @@ def test_patroni_stops_postgres_itself_and_so_does_the_node_in_maintenance_mode(
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 @pytest.mark.parametrize("system", [Nats, RabbitMQ])
 def test_a_server_exits_with_status_0(cluster_factory, system):
     assert cluster_factory(program=require(system(1))).nodes[0].terminate().status == 0

@@ -43,7 +43,7 @@ TEAMS = {
 
 
 def slow(*values):
-    return pytest.param(*values, marks=[pytest.mark.slow, pytest.mark.systems])
+    return pytest.param(*values, marks=pytest.mark.slow)
 
 
 def replaced_in(fact):
@@ -65,6 +65,7 @@ def write(tmp_path):
 # ---- what the servers get ----
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("system", "arguments"),
     [
@@ -185,7 +186,6 @@ def test_a_synchronous_file_promises_to_lose_nothing_in_a_failover(write, system
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 def test_the_synchronous_standbys_of_a_file_follow_the_members(cluster_factory, write):
     path = write("include 'included'", "synchronous_standby_names = 'ANY 1 (pg2)'")
     cluster = cluster_factory(program=require(Postgres(config_file=path)))
@@ -198,7 +198,6 @@ def test_the_synchronous_standbys_of_a_file_follow_the_members(cluster_factory, 
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 def test_etcd_with_a_file_changes_its_members(cluster_factory, write):
     cluster = cluster_factory(program=require(Etcd(config_file=write("initial-cluster-state: new"))))
     added = cluster.add_node()
@@ -320,7 +319,6 @@ def test_debians_file_starts_unchanged(cluster_factory, system):
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 @pytest.mark.parametrize("is_added", [False, True], ids=["without", "with"])
 @pytest.mark.parametrize(
     ("system", "safe", "unsafe"),

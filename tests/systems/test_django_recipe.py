@@ -9,7 +9,7 @@ from tests.pages import ROOT, examples
 from tests.systems.contract import require
 from tests.systems.usual_clients import LIBPQ
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = pytest.mark.slow
 
 DATABASE = {
     "ENGINE": "django.db.backends.postgresql",

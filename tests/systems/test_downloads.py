@@ -18,7 +18,7 @@ from cutheal.systems import Postgres, RabbitMQ, Redis, downloads, server_cache
 from tests.systems.contract import require
 from tests.systems.local_channel import LocalChannel
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = pytest.mark.slow
 
 WITHIN_REAL_S = 60
 

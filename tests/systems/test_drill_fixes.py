@@ -10,7 +10,7 @@ from tests.pages import ROOT
 from tests.systems.contract import require
 from tests.systems.usual_clients import ROWS
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize(("system", "row"), [(name, row) for name in ROWS for row in ROWS[name]])

@@ -7,7 +7,7 @@ from cutheal.systems import Etcd
 from cutheal.systems.admin.etcd_gateway import EtcdGateway
 from tests.systems.contract import require, within_s
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

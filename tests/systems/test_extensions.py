@@ -11,7 +11,7 @@ from tests.systems.applications import PostgresApplication
 from tests.systems.contract import WITHIN_REAL_S, require
 from tests.systems.fetched import EXTENSIONS, POSTGRES
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = pytest.mark.slow
 
 MIGRATION = """
 CREATE EXTENSION vector; CREATE EXTENSION postgis; CREATE EXTENSION pg_trgm;

@@ -137,7 +137,6 @@ def test_a_bin_dir_with_another_version_is_an_error_that_is_never_skipped(instal
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 @pytest.mark.parametrize("system", BY_NAME.values(), ids=BY_NAME)
 def test_every_system_checks_its_version_and_states_it_for_reports(system):
     found = require(system()).installation()

@@ -25,6 +25,7 @@ def returns_as_another_member(cluster, node):
     return cluster.wait_until(lambda: node.api.call("CLUSTER", "MYID"), bool, within_s=30) != old_id
 
 
+@pytest.mark.slow
 def test_a_wiped_primary_of_redis_cluster_does_not_wait_for_a_replica_that_is_cut_off(cluster_factory):
     cluster, primary, replica = start_shard(cluster_factory, QUICK)
     with cluster.isolate(replica):

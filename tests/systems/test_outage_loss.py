@@ -5,7 +5,7 @@ import pytest
 from cutheal.systems import Galera, MySQL, Redis
 from tests.systems.contract import require, within_s
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = pytest.mark.slow
 
 
 def stop_and_start(cluster):

@@ -50,6 +50,7 @@ class PostgresWithOwnSession(Postgres):
         return replace(inherited, connect=connect)
 
 
+@pytest.mark.slow
 def test_own_functions_get_the_connection_of_a_subclass(cluster_factory):
     cluster = cluster_factory(program=require(PostgresWithOwnSession(nodes=3)))
     assert answers_to("SHOW application_name", cluster) == {("shop",)}
@@ -68,6 +69,7 @@ class PostgresWithOwnSchema(Postgres):
         return replace(inherited, connect=connect, store=SQL)
 
 
+@pytest.mark.slow
 def test_the_usual_store_of_a_subclass_gets_its_connection(cluster_factory):
     cluster = cluster_factory(program=require(PostgresWithOwnSchema(nodes=3)))
     cluster["pg1"].api.query("CREATE SCHEMA shop")
@@ -75,11 +77,13 @@ def test_the_usual_store_of_a_subclass_gets_its_connection(cluster_factory):
     assert int(cluster["pg1"].api.value("SELECT count(*) FROM pg_tables WHERE schemaname = 'shop'")) > 0
 
 
+@pytest.mark.slow
 def test_own_functions_on_galera_get_reads_that_wait(cluster_factory):
     cluster = cluster_factory(program=require(Galera()))
     assert answers_to("SELECT @@wsrep_sync_wait, @@wsrep_dirty_reads", cluster) == {(1, 0)}
 
 
+@pytest.mark.slow
 def test_a_setup_on_postgres_may_take_longer_than_a_write(cluster_factory):
     def migrate(connection, keys):
         connection.execute("SELECT pg_sleep(3)")

@@ -1,5 +1,3 @@
-import pytest
-
 from cutheal.systems import Postgres
 from tests.systems import applications
 from tests.systems.contract import OperatedContract
@@ -7,7 +5,6 @@ from tests.systems.sql_contract import PostgresSchema
 from tests.systems.usual_clients import careless_sql
 
 
-@pytest.mark.common_system
 class TestPostgres(PostgresSchema, OperatedContract):
     system = Postgres()
     speed = 5

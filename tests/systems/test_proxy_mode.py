@@ -71,6 +71,7 @@ def test_a_system_takes_the_mode_of_the_application_beside_it(cluster):
         cluster.host("client")
 
 
+@pytest.mark.slow
 def test_a_drill_judges_an_application_that_runs_as_a_node(cluster):
     cluster.drill("silence", lambda: cluster["app"].api.post("/careful"))
     old = cluster.leader()
@@ -78,6 +79,7 @@ def test_a_drill_judges_an_application_that_runs_as_a_node(cluster):
         cluster.drill("switchover", lambda: cluster["app"].api.post("/careless"), within_real_s=1)
 
 
+@pytest.mark.slow
 def test_replication_and_the_survey_of_the_leader_do_not_count_as_the_application(cluster):
     with pytest.raises(Inconclusive, match="primary_url"):
         cluster.drill("kill", lambda: cluster.run_for(0.3))
@@ -108,6 +110,7 @@ def test_a_partition_stops_replication_after_a_switchover_but_not_the_tests_own_
     cluster.wait_until(lambda: replica.api.call("GET", kind), "written", within_s=120)
 
 
+@pytest.mark.slow
 def test_a_silent_server_sends_no_packet_to_any_client_until_it_is_restored(cluster):
     old = cluster.leader()
     cluster.restore()
@@ -143,6 +146,7 @@ def listening_hosts(cluster):
     return {found.laddr.ip for found in sockets if found.status == psutil.CONN_LISTEN}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", [Redis, Postgres, MySQL])
 def test_a_server_has_no_tcp_port_of_its_own(cluster_factory, system):
     cluster = cluster_factory(program=system(1, netns=False))
@@ -181,6 +185,7 @@ def segments_of(pid):
     return [row for row in rows if row[header.index("cpid")] == str(pid)]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("without_namespaces")
 def test_postgres_falls_back_to_proxies_and_leaves_no_shared_memory_when_it_falls_silent(cluster_factory):
     cluster = cluster_factory(program=Postgres())

@@ -11,7 +11,7 @@ from cutheal.systems import RabbitMQ, rabbitmq
 from tests.systems import applications
 from tests.systems.contract import Contract, require, within_s
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = pytest.mark.slow
 
 DISTRIBUTION_PORT = 25672
 TIME_WAIT = "06"

@@ -1,5 +1,3 @@
-import pytest
-
 from cutheal.systems import Redis, RedisCluster, RedisSentinel
 from tests.systems import applications
 from tests.systems.contract import Contract, OperatedContract
@@ -17,7 +15,6 @@ class RedisContract(Contract):
         return node.api.call("CONFIG", "GET", "maxclients").split()[1]
 
 
-@pytest.mark.common_system
 class TestRedis(RedisContract, OperatedContract):
     system = Redis(settings=SAFE, user="shop", password="a {b}'\\@/", database=2)
     application = applications.RedisApplication

@@ -127,7 +127,6 @@ def test_a_file_that_the_server_cannot_read_gets_one_line(cluster_factory, write
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 def test_sentinel_refuses_a_failover_for_any_of_several_renamed_commands(cluster_factory, write):
     settings = write({"a": 'rename-command SLAVEOF ""\nrename-command KEYS ""'}, {"include": "DIR/a"})
     with pytest.raises(Unsupported, match="SLAVEOF"):

@@ -73,7 +73,6 @@ def test_none_is_written_as_a_name_without_a_value(system, file, name):
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 def test_mysql_turns_a_bare_option_on_and_cutheal_knows_that(cluster_factory):
     settings = {"rpl_semi_sync_master_enabled": None, "rpl_semi_sync_slave_enabled": None, "log-bin": None}
     settings |= {"rpl_semi_sync_master_timeout": 3_600_000, "skip-local-infile": None}
@@ -83,7 +82,6 @@ def test_mysql_turns_a_bare_option_on_and_cutheal_knows_that(cluster_factory):
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 @pytest.mark.parametrize("system", [MySQL, Galera])
 def test_a_bare_option_that_needs_a_value_gets_one_line(cluster_factory, system):
     with pytest.raises(ProgramError, match=r"^.*max_connections.*$"):
@@ -91,7 +89,6 @@ def test_a_bare_option_that_needs_a_value_gets_one_line(cluster_factory, system)
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 def test_an_empty_section_of_yaml_keeps_cutheals_settings_in_it(cluster_factory):
     system = MongoReplicaSet(1, settings={"net": None, "storage": None, "replication": None})
     assert cluster_factory(program=require(system)).leader()

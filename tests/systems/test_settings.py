@@ -19,7 +19,7 @@ from cutheal.systems.postgres_settings import missing_standbys
 from cutheal.systems.ready_made import free_port
 from tests.systems.contract import require
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

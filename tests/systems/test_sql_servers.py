@@ -10,7 +10,7 @@ from cutheal.systems import Galera, MySQL, Patroni, Postgres
 from tests.systems.contract import require, within_s
 from tests.systems.fetched import MYSQL
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = pytest.mark.slow
 
 ICU = {"locale_provider": "icu", "icu_locale": "en-US"}
 

@@ -210,6 +210,7 @@ def test_the_clients_of_the_first_do_not_count_here(cluster):
 """
 
 
+@pytest.mark.slow
 def test_a_summary_has_only_what_its_own_test_did_and_a_failover_needs_a_client(inner, monkeypatch):
     require(Postgres())
     monkeypatch.delenv("TMPDIR")  # Under root, the servers' user could not reach the directory of this test.

@@ -15,7 +15,7 @@ from tests.systems.queue_drills import (
     drill_queue,
 )
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems, WORKERS_MAY_CRASH]
+pytestmark = [pytest.mark.slow, WORKERS_MAY_CRASH]
 
 LONG_JOB_REAL_S = 1.0
 """Even on a busy machine, the event falls into such a job, and not into the fetch of the next one."""

@@ -36,7 +36,6 @@ class TestZooKeeper(Contract):
 
 
 @pytest.mark.slow
-@pytest.mark.systems
 def test_asking_for_the_version_does_not_create_the_data_directory_of_the_machine(tmp_path):
     installed = require(ZooKeeper()).installation()
     script, config = installed.server.resolve(), tmp_path / "zoo.cfg"

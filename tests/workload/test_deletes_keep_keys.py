@@ -68,6 +68,7 @@ def test_a_store_with_fixed_keys_passes_with_a_note_if_it_refuses_the_last_delet
     assert "KeyError" in note
 
 
+@pytest.mark.slow
 @on_store(quirks.KeepsDeletesToItself, nodes=2)
 @without_further_keys
 def test_last_writes_hide_no_unreplicated_delete(cluster, functions):

@@ -67,6 +67,7 @@ def test_a_full_disk_that_the_test_has_injected(start):
 """
 
 
+@pytest.mark.slow
 def test_each_failure_names_the_directory(pytester, link_server, monkeypatch):
     small = pytester.mkdir("small")
     pytester.makepyfile(test_inner=TEST)

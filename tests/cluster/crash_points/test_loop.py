@@ -179,6 +179,7 @@ def test_all_nodes_go_back_to_one_instant_and_return_afterward(cluster_factory, 
     assert recordings_of(cluster) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("power_loss", [False, True])
 def test_raft_keeps_acknowledged_instances_at_its_points(cluster_factory, power_loss):
     cluster = cluster_factory(cp=True, disk=True)

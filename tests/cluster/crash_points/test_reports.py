@@ -124,6 +124,7 @@ def _open_temporary_directory(inner, monkeypatch):
         inner.may_leave_directories = True  # `inner` looks for them only after this one is gone.
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_open_temporary_directory")
 @pytest.mark.parametrize(("keywords", "write"), OWN_ADDRESSES.values(), ids=OWN_ADDRESSES)
 def test_servers_that_store_addresses_start_from_the_files_in_a_bundle(inner, keywords, write):

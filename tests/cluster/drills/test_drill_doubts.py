@@ -53,6 +53,7 @@ def client(cluster):
         yield client
 
 
+@pytest.mark.slow
 def test_work_before_the_write_is_not_taken_for_a_held_write(postgres):
     def sign_up():
         pause(0.8)  # a password hash
@@ -67,6 +68,7 @@ def test_a_transaction_that_gets_replies_up_to_its_write_counts_as_held(cluster,
     assert cluster.drill("silence", lambda: client.pipeline().incr("visits").execute()).warnings == ()
 
 
+@pytest.mark.slow
 def test_the_address_waits_for_a_caller_that_backs_off_in_a_switchover(postgres):
     connections = []
 
@@ -100,6 +102,7 @@ def test_a_client_that_never_meets_the_replica_is_a_gap_after_a_second_try(clust
     assert (take_problems(cluster), len(switchovers())) == ([Case.MISSED_ROUND], 2)
 
 
+@pytest.mark.slow
 def test_an_operation_that_breaks_when_the_old_leader_returns_has_not_recovered(postgres):
     hosts = ",".join(node.host for node in sorted(postgres.nodes, key=lambda node: not node.api.is_primary()))
 
@@ -121,6 +124,7 @@ def test_successes_without_a_server_are_a_gap_and_do_not_shorten_the_outage(clus
     assert result.system_downtime_real_s >= 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["switchover", "silence"])
 def test_an_idle_connection_to_the_old_leader_is_only_a_fact(cluster, client, event, monkeypatch):
     monkeypatch.setattr(f"{DRILLS_PACKAGE}.staging.system_target.STALE_REAL_S", 0.1)
@@ -163,6 +167,7 @@ def test_a_thread_that_starts_after_the_event_may_die(cluster, client, monkeypat
     assert take_problems(cluster) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_awaited", [False, True])
 def test_a_task_that_dies_is_a_violation_unless_its_error_is_handled(cluster, client, is_awaited):
     async def consume():
@@ -184,6 +189,7 @@ def test_a_task_that_dies_is_a_violation_unless_its_error_is_handled(cluster, cl
     assert take_problems(cluster) == ([] if is_awaited else [Case.DEAD_THREAD])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("timeout_s", [None, 8])
 def test_a_consumer_may_wait_for_a_silent_server_only_until_the_limit(cluster, client, timeout_s):
     def consume():

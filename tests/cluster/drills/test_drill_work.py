@@ -78,6 +78,7 @@ def client(cluster):
         yield client
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("event", "node"), [("kill", None), ("kill", "worker"), ("switchover", None)])
 def test_a_careful_worker_passes_with_a_warning_only_for_its_own_exits(cluster, event, node):
     """It exits on any error of Redis. Neither the drill's kill nor the exits in earlier drills count."""
@@ -98,6 +99,7 @@ def test_a_careless_worker_loses_the_job_in_progress(cluster_factory):
     assert (finding.kind, finding.count) == ("lost", 1)
 
 
+@pytest.mark.slow
 def test_a_deployment_counts_an_allowed_loss_and_does_not_flood_the_worker(cluster_factory):
     cluster = cluster_factory(nodes={"db": Redis(), "worker": worker(CARELESS)})
     result = drill_jobs(cluster, "rolling_restart", node=cluster["worker"], within_real_s=3, allow=["lost"])
@@ -133,6 +135,7 @@ while True:
 """
 
 
+@pytest.mark.slow
 def test_a_worker_that_stays_on_the_replica_is_named_with_its_error(cluster_factory):
     cluster = cluster_factory(nodes={"db": Redis(), "straggler": worker(STRAGGLER)})
     with pytest.raises(
@@ -150,6 +153,7 @@ def test_an_operation_that_does_not_need_the_node_is_inconclusive(cluster, has_d
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_twin", [False, True])
 def test_a_node_whose_absence_does_not_show_is_a_gap_unless_a_twin_could_take_over(cluster_factory, is_twin):
     other = worker(CAREFUL, job_s=0.2 if is_twin else 0.3)
@@ -170,6 +174,7 @@ def make_retrying_shop(node):
     return order
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("netns", [False, True])
 def test_a_node_that_repeats_a_write_after_a_closed_connection_stores_it_twice(cluster_factory, netns):
     shop = ExternalProgram(Wsgi(make_retrying_shop, netns=netns), boot_real_s=60)
@@ -181,6 +186,7 @@ def test_a_node_that_repeats_a_write_after_a_closed_connection_stores_it_twice(c
     assert last_counts(cluster) == ("work done twice", 0, 1)
 
 
+@pytest.mark.slow
 def test_retry_on_error_repeats_a_write_after_a_timeout(cluster):
     options = {"socket_timeout": 4, "retry_on_error": [redis.ReadOnlyError]}
     with redis.from_url(cluster.primary_url, **options) as client, pytest.raises(NotRecovered):
@@ -188,6 +194,7 @@ def test_retry_on_error_repeats_a_write_after_a_timeout(cluster):
     assert last_counts(cluster) == ("work done twice", 0, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("standbys", ["", "*"], ids=["asynchronous", "synchronous"])
 def test_a_repeated_commit_stores_its_row_twice(cluster_factory, standbys):
     system = Postgres(nodes=3 if standbys else 2, settings={"synchronous_standby_names": standbys})
@@ -212,6 +219,7 @@ def test_a_repeated_commit_stores_its_row_twice(cluster_factory, standbys):
     assert (result.errors, result.lost, result.duplicated, result.warnings) == ({}, 0, 1, ())
 
 
+@pytest.mark.slow
 def test_what_a_server_without_persistence_forgets_fails_with_its_setting_unless_allowed(cluster_factory):
     cluster = cluster_factory(program=Redis(settings={"save": ""}))
     with redis.from_url(cluster.primary_url) as client:
@@ -303,6 +311,7 @@ def test_it(cluster):
 """
 
 
+@pytest.mark.slow
 def test_the_table_and_the_report_have_the_counts_and_the_length_of_an_outage(inner):
     require(Redis())
     result = inner("--cutheal-bundles=kept", test=LOSES_WORK)

@@ -76,6 +76,7 @@ def test_one_broken_connection_of_a_pool_is_no_recovery(cluster, careless, caref
         cluster.drill("switchover", lambda: next(pool).incr("visits"), within_real_s=1)
 
 
+@pytest.mark.slow
 def test_one_caller_that_hangs_is_no_recovery(cluster, careless, careful):
     own = threading.current_thread()
 
@@ -87,6 +88,7 @@ def test_one_caller_that_hangs_is_no_recovery(cluster, careless, careful):
     assert all(node.is_running for node in cluster.nodes)
 
 
+@pytest.mark.slow
 def test_a_result_has_the_errors_and_both_downtimes(cluster, careful):
     with cluster.check("set") as clients:
         wait_for_writes(cluster, clients)
@@ -95,6 +97,7 @@ def test_a_result_has_the_errors_and_both_downtimes(cluster, careful):
     assert min(result.downtime_real_s, result.system_downtime_real_s) >= 2
 
 
+@pytest.mark.slow
 def test_an_asynchronous_test_awaits_a_drill_in_its_own_loop(cluster):
     async def test():
         async with redis.asyncio.from_url(cluster.primary_url, socket_timeout=None) as client:
@@ -108,6 +111,7 @@ def test_an_asynchronous_test_awaits_a_drill_in_its_own_loop(cluster):
     asyncio.run(test())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("misses", [1, 2])
 def test_a_silence_is_staged_again_if_the_server_releases_the_write_just_before_it(
     cluster, monkeypatch, misses
@@ -178,23 +182,27 @@ def drill_with_a_slow_replica(cluster_factory, tmp_path):
     return drill
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["outage", "rolling_restart"])
 def test_a_slow_replica_does_not_extend_the_limit(drill_with_a_slow_replica, event):
     with pytest.raises(NotRecovered, match="False"):
         drill_with_a_slow_replica(event, lambda is_delayed: not is_delayed)
 
 
+@pytest.mark.slow
 def test_one_error_as_a_slow_replica_returns_does_not_undo_a_recovery(drill_with_a_slow_replica):
     results = iter([False])
     result = drill_with_a_slow_replica("outage", lambda is_delayed: is_delayed or next(results, True))
     assert result.errors["False"] == 1
 
 
+@pytest.mark.slow
 def test_an_operation_that_breaks_as_a_slow_replica_returns_has_not_recovered(drill_with_a_slow_replica):
     with pytest.raises(NotRecovered, match="False"):
         drill_with_a_slow_replica("outage", lambda is_delayed: is_delayed)
 
 
+@pytest.mark.slow
 def test_a_client_that_follows_a_further_change_of_leader_has_recovered(cluster, careful, monkeypatch):
     old, run = cluster.leader(), Stage.run
 
@@ -218,6 +226,7 @@ def test_a_call_that_hangs_in_c_fails_the_drill_also_through_the_list_of_servers
         postgres.drill("silence", lambda: connection.cursor().execute("SELECT 1"), within_real_s=1)
 
 
+@pytest.mark.slow
 def test_a_client_with_a_connection_for_each_call_is_caught_in_the_middle_of_its_write(postgres):
     """Between two calls, its timeouts would save it."""
     postgres.leader().api.query("CREATE TABLE visits (n int)")
@@ -256,6 +265,7 @@ def test_an_application_on_sqlite_is_inconclusive_whatever_other_clients_do(clus
             cluster.drill("kill", lambda: database.execute("SELECT 1"))
 
 
+@pytest.mark.slow
 def test_an_operation_that_never_reaches_the_successor_is_inconclusive(cluster, careless):
     def swallow_errors():
         with suppress(redis.RedisError):
@@ -280,6 +290,7 @@ def test_a_system_with_one_server_or_without_a_primary_address_says_so(cluster_f
         cluster_factory(program=Files()).primary_url  # noqa: B018 - the property raises
 
 
+@pytest.mark.slow
 @pytest.mark.cutheal_accept("idle-fault", reason="its one attempt to connect never arrives")
 def test_an_attempt_to_connect_stays_with_the_silent_server_until_it_is_restored(cluster, careful):
     cluster.primary_delay_real_s = 3600
@@ -323,6 +334,7 @@ def make_counter(node):
     return count
 
 
+@pytest.mark.slow
 def test_a_node_that_resolves_the_name_only_once_does_not_recover(cluster_factory):
     migrate = [
         "redis-cli",
@@ -371,6 +383,7 @@ def test_it(cluster, event, limit_s):
 """
 
 
+@pytest.mark.slow
 def test_a_run_ends_with_one_table_under_xdist_and_in_the_job_summary(inner, monkeypatch, tmp_path):
     require(Redis())
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary"))

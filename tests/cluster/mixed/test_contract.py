@@ -401,6 +401,7 @@ def make_the_cache_log(cluster: Cluster) -> None:
 # ---- waits ----
 
 
+@pytest.mark.slow
 @covers(*(f"Cluster.{name}" for name in ("wait", "wait_until", "until", "run_for", "wait_ready", "views")))
 @covers("Cluster.leader", "Cluster.wait_leader")
 def test_the_general_waits_see_every_program(mixed: Cluster) -> None:
@@ -418,6 +419,7 @@ def test_the_general_waits_see_every_program(mixed: Cluster) -> None:
                 wait(within_s=0.1)
 
 
+@pytest.mark.slow
 @covers("Cluster.wait_converged", "Cluster.wait_members")
 def test_only_nodes_of_one_program_are_compared(mixed: Cluster, mode: Mode) -> None:
     if mode.has_containers:  # A compose file cannot say where a node reports its data.

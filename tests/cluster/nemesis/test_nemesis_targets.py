@@ -44,6 +44,7 @@ def test_searched(cluster):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.cluster(nodes=NODES)
 def test_default_faults_kill_and_pause_only_the_chosen_nodes(cluster: Cluster) -> None:
     database_pid = cluster["db"].pid
@@ -83,6 +84,7 @@ def test_the_mark_takes_nodes(inner: InnerRun) -> None:
     inner("-k", "marked", test=PROJECT).assert_outcomes(passed=1)
 
 
+@pytest.mark.slow
 def test_the_nodes_of_a_search_replace_those_of_the_test(
     inner: InnerRun, capsys: pytest.CaptureFixture[str]
 ) -> None:

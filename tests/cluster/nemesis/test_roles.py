@@ -49,6 +49,7 @@ def play(cluster: Cluster, *faults: Fault) -> None:
         pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", LEADER_SOURCES)
 def test_the_successor_wins_over_a_deposed_leader_that_still_claims_to_lead(
     cluster_factory: ClusterFactory, source: str
@@ -69,6 +70,7 @@ def test_the_successor_wins_over_a_deposed_leader_that_still_claims_to_lead(
     cluster.heal()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", LEADER_SOURCES)
 def test_a_paused_or_dead_node_is_not_the_leader(cluster_factory: ClusterFactory, source: str) -> None:
     cluster = cluster_factory(**LEADER_SOURCES[source])

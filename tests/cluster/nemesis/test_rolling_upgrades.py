@@ -71,6 +71,7 @@ def test_a_schedule_with_an_upgrade_needs_the_new_program(cluster):
     assert cluster["s1"].is_running
 
 
+@pytest.mark.slow
 def test_a_node_that_ignores_sigterm_is_killed(cluster_factory, monkeypatch):
     def stubborn():
         code = "import signal as s; s.signal(s.SIGTERM, s.SIG_IGN); print('up'); s.pause()"

@@ -150,6 +150,7 @@ for _ in range(4):
 """
 
 
+@pytest.mark.slow
 def test_every_thread_of_a_child_process_is_paused_and_terminated(cluster_factory):
     script = Command(["sh", "-c", '"$@"; true', "sh", *PYTHON, BUSY_THREADS], netns=True)
     [node] = cluster_factory(program=ExternalProgram(script, ready=LogLine("tick")), nodes=1, speed=2).nodes

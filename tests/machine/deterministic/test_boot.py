@@ -11,7 +11,10 @@ from cutheal.harness.cli.commands.doctor.finding import FindingState
 from cutheal.harness.cli.commands.doctor.tools import check_deterministic_kernel
 from cutheal.harness.machine.deterministic import boot_check, kernel
 
-pytestmark = pytest.mark.skipif(kernel.platform_problem() is not None, reason=kernel.platform_problem() or "")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(kernel.platform_problem() is not None, reason=kernel.platform_problem() or ""),
+]
 needs_gcc = pytest.mark.skipif(shutil.which("gcc") is None, reason="needs gcc")
 
 HERE = Path(__file__).parent

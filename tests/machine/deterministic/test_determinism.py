@@ -16,7 +16,7 @@ from cutheal.harness.machine.deterministic.kernel import Job, required_directori
 from tests.fixtures.warm_pytest import DISABLED_PLUGINS
 
 pytest_plugins = ["pytester"]
-pytestmark = pytest.mark.usefixtures("kernel_path")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("kernel_path")]
 
 INTERLEAVING = """
 import os, random, socket, time

@@ -113,6 +113,7 @@ def files_at(machine, recording, time):
         return execute("describe")
 
 
+@pytest.mark.slow
 @SHARED_DISK
 @given(BEFORE, DURING, SPACINGS)
 @example([WRITE, ("unlink", "a")], [("write", 0, 9, 1, 1), ("rename", "b", "d/a"), ("link", 1, "c")], DENSE)
@@ -141,6 +142,7 @@ def test_a_cache_that_was_created_and_moved_during_the_recording_is_left_out(mac
         assert trees == [{".", "a", "b", "d"}, {".", "a", "b", "e"}]
 
 
+@pytest.mark.slow
 @SHARED_DISK
 @given(BEFORE, DURING, SPACINGS)
 @example([("allocate", 0, 0, 0, 9000)], [WRITE, ("rename", "a", "b"), ("sync_directory",)], DENSE)

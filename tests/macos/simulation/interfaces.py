@@ -42,6 +42,7 @@ def _name_the_platform():
     sys.platform = "darwin"
     platform.system = lambda: "Darwin"
     platform.machine = lambda: "arm64"
+    os.process_cpu_count = os.cpu_count  # `os` defines it so where there is no `sched_getaffinity`.
 
 
 def _remove_names(names_by_module):

@@ -191,6 +191,7 @@ def test_client_registers_updates_and_deregisters(client: Client, node: Node) ->
     assert registered(node) == []
 
 
+@pytest.mark.slow
 @every_client
 def test_changes_are_pushed_and_acknowledged_pushes_are_not_resent(
     client: Client, cluster: Cluster, receiver: Callable[[Client], Receiver]

@@ -130,6 +130,7 @@ services:
 """
 
 
+@pytest.mark.slow
 def test_a_startup_timeout_names_the_blocking_dependency(cluster_factory, tmp_path, redis_image, monkeypatch):
     monkeypatch.setattr("cutheal.harness.programs.compose.BOOT_REAL_S", 6)
     with pytest.raises(ConditionNotMet) as timeout:

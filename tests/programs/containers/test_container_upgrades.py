@@ -28,6 +28,7 @@ def image_of(engine, node):
     return engine.output_of("inspect", "--format", "{{.Config.Image}}", node.plan.container).strip()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("volumes", "disk"),
     [([], False), (["data:/data"], False), ([], True)],

@@ -25,6 +25,7 @@ def without_numbers(text):
     return re.sub(r"\d[\d,]*", "N", text)
 
 
+@pytest.mark.slow
 def test_an_ordinary_user_gets_the_same_verdicts_from_the_wheel(engine, tmp_path):
     careful = (ROOT / "examples" / "test_redis_drill.py").read_text()
     careless = careful.replace(", retry=retry", "")

@@ -43,6 +43,7 @@ def run_pytest(tmp_path, redis_image, warm_pytest):
     return run
 
 
+@pytest.mark.slow
 def test_failed_optional_dependencies_are_a_gap(run_pytest):
     status, output = run_pytest()
     assert status == 1, output

@@ -14,6 +14,7 @@ from tests.programs.test_restart_policy import check_fault_lasts, check_restarts
 pytestmark = pytest.mark.takes_long
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["namespaces", "speed"])
 def test_a_container_is_deployed_and_restarted(
     cluster_factory: Any, tmp_path: Path, redis_image: str, mode: str
@@ -27,6 +28,7 @@ def test_a_container_is_deployed_and_restarted(
     check_restarts(worker)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("can_pause")
 def test_a_fault_is_not_undone(cluster_factory: Any, tmp_path: Path, redis_image: str) -> None:
     worker = SteeredWorker(cluster_factory, tmp_path, redis_image, restart="always")

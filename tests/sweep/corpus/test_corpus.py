@@ -65,6 +65,7 @@ def sweep(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("framework", "database", "isolation"), SETUPS)
 def test_exactly_the_planted_bugs_are_found(
     sweep: Sweep, framework: str, database: str, isolation: str

@@ -91,6 +91,7 @@ def kinds_by_function(run: PytestRun) -> dict[str, str]:
     return {finding["test"].partition("[")[2].rstrip("]"): finding["kind"] for finding in run.findings}
 
 
+@pytest.mark.slow
 def test_sql_retries_are_reported_only_if_the_tables_differ(sql_shop: SampleProject) -> None:
     pytest.importorskip("psycopg2")
     run = sweep(sql_shop, SQL)
@@ -113,6 +114,7 @@ def test_redis_retries_are_reported_only_if_the_keys_differ(shop: SampleProject)
     assert set(run.statuses) == {"tried"}
 
 
+@pytest.mark.slow
 def test_an_update_that_only_a_failed_deletion_leaves_behind_is_a_partial_write(
     sql_shop: SampleProject,
 ) -> None:

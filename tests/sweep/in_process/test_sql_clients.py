@@ -72,6 +72,7 @@ def test_a_sweep_of_litestar_on_aiomysql_tells_the_view_from_its_background_task
     assert sorted(accounts(run).values()) == ["checked", "checked", "exempt"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "client",
     [

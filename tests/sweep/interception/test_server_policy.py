@@ -19,6 +19,7 @@ def unix_destination(path):
     return parse_sockaddr(socket.AF_UNIX.to_bytes(2, sys.byteorder) + path.encode())
 
 
+@pytest.mark.slow
 def test_other_host_is_left_alone_unless_it_is_named_or_a_local_container():
     probe = [*IN_NAMESPACE, "ip", "link", "add", "eth0", "type", "veth"]
     try:

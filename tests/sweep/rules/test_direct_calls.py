@@ -26,6 +26,7 @@ def test_no_call_hides_the_bug_of_another(tmp_path):
     )
 
 
+@pytest.mark.slow
 def test_measuring_coverage_blinds_neither_a_sweep_nor_a_mark(tmp_path):
     pytest.importorskip("pytest_cov")
     project = project_in(tmp_path)

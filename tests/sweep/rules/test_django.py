@@ -87,6 +87,7 @@ def test_a_view_that_production_runs_in_a_transaction_has_no_partial_write_when_
     assert (run.exit_code, run.report["notes"]) == (0, [])
 
 
+@pytest.mark.slow
 def test_what_cannot_be_checked_because_commit_hooks_must_not_run_is_reported(tmp_path):
     project = project_in(tmp_path)
     project.write(

@@ -108,6 +108,7 @@ def test_each_write_is_checked_exempt_or_listed_as_unchecked(run):
     assert all(f"({label})" in run.output for _, label in statuses)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("entry", ["table items", "route POST /bill*", "table ITEM*"])
 def test_the_setting_exempts_a_write_from_sweeps_and_from_marks(run, tmp_path, entry):
     project = project_in(tmp_path)
@@ -126,6 +127,7 @@ def test_an_exempt_column_leaves_the_rest_of_its_table_checked(tmp_path):
     assert verdicts(run) == {("with_token", "lost_write")}
 
 
+@pytest.mark.slow
 def test_a_suspicion_is_a_gap_until_it_is_accepted(tmp_path):
     project, selection = project_in(tmp_path), ("hotel_checks.py", "-k", "french")
     assert project.sweep(*selection).exit_code == 3

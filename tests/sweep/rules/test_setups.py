@@ -315,6 +315,7 @@ def test_a_worker_stays_one_if_a_plugin_replaces_its_process(tmp_path):
     assert verdicts(project.sweep("lockers_checks.py::test_undone_later")) == {("undone_later", "lost_write")}
 
 
+@pytest.mark.slow
 def test_the_project_is_not_blamed_for_a_session_that_a_fixture_keeps(tmp_path, shop_postgresql_port):
     project = project_in(tmp_path, postgresql_port=shop_postgresql_port)
     project.write(

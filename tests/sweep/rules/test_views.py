@@ -26,6 +26,7 @@ def test_no_helper_allowed_request_or_middleware_hides_a_bug_or_adds_one(run):
     }
 
 
+@pytest.mark.slow
 def test_the_id_and_the_mark_of_a_later_call_hit_that_call(run, tmp_path):
     project, finding = project_in(tmp_path), finding_of(run, "allowed_then_refused")
     assert "fails open:" in project.reproduce(finding, *WITH_DJANGO).output

@@ -103,6 +103,7 @@ def test_one_of_several_systems_is_selected_by_its_key(cluster_factory):
     assert cluster.check_replication("no_fault", nodes=["cache"], **BRIEFLY).verdict == "passed"
 
 
+@pytest.mark.slow
 def test_nodecore_as_a_system_keeps_the_store_of_its_program(cluster_factory):
     assert cluster_factory(program=Nodecore()).check_replication("no_fault", **BRIEFLY).verdict == "passed"
 
@@ -216,6 +217,7 @@ def test_mysql_with_the_advised_settings_states_no_loss_in_a_crash():
     assert require(STORES["mysql"]).clients().replicated.known_losses.keys() == {"failover"}
 
 
+@pytest.mark.slow
 def test_the_promises_are_those_of_the_system_unless_the_test_has_its_own(cluster_factory):
     cluster = cluster_factory(program=require(Redis(nodes=3)))
 
@@ -237,6 +239,7 @@ class RedisWithTwoStores(Redis):
         return replace(super().clients(), store=REDIS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("system", "store", "expected"),
     [
@@ -258,6 +261,7 @@ def test_the_model_eventual_takes_the_declared_durability_with_any_store(
     assert len(promises.replicas) == 3
 
 
+@pytest.mark.slow
 def test_what_setup_leaves_uncommitted_on_postgres_is_kept(cluster_factory):
     def execute(statement, connection, *values):
         with connection.transaction():
@@ -279,6 +283,7 @@ def test_what_setup_leaves_uncommitted_on_postgres_is_kept(cluster_factory):
 # ---- which nodes are hit, and which are read ----
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("store", [None, REDIS], ids=["its_own_store", "the_store_of_the_test"])
 def test_faults_hit_the_servers_and_not_the_sentinels(cluster_factory, store):
     cluster = cluster_factory(program=require(STORES["sentinel"]))
@@ -300,6 +305,7 @@ class SentinelWithoutStore(RedisSentinel):
         return replace(super().clients(), replicated=None)
 
 
+@pytest.mark.slow
 @pytest.mark.cutheal_accept("unchecked-data")
 def test_a_check_that_has_hit_only_the_helpers_of_a_system_has_tested_nothing(cluster_factory):
     cluster = cluster_factory(program=require(SentinelWithoutStore(nodes=3)))
@@ -322,6 +328,7 @@ class RedisWithUnreadReplica(Redis):
         return replace(clients, replicated=replace(clients.replicated, connect=connect))
 
 
+@pytest.mark.slow
 @pytest.mark.cutheal_accept("unchecked-data")
 def test_a_stated_store_that_reads_from_another_node_is_a_gap(cluster_factory):
     cluster = cluster_factory(program=require(RedisWithUnreadReplica(nodes=3)))
@@ -329,6 +336,7 @@ def test_a_stated_store_that_reads_from_another_node_is_a_gap(cluster_factory):
     assert any("redis3" in note and "redis2" in note and "connect=" in note for note in notes)
 
 
+@pytest.mark.slow
 @pytest.mark.cutheal_accept("unchecked-data")
 def test_connections_of_libpq_that_all_lead_to_the_primary_test_nothing(cluster_factory):
     system = require(STORES["postgres"])
@@ -344,6 +352,7 @@ class RedisWithoutLibrary(Redis):
         raise NotInstalled("pip install redis")
 
 
+@pytest.mark.slow
 def test_the_library_of_a_system_is_not_needed_for_functions_of_the_test(cluster_factory):
     cluster = cluster_factory(program=require(RedisWithoutLibrary(nodes=3, settings=APPEND_ONLY)))
     result = cluster.check_replication(
@@ -408,6 +417,7 @@ def installed_postgres():
     require(Postgres())
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("installed_postgres")
 @pytest.mark.cluster(program=Postgres(nodes=3, settings={"synchronous_standby_names": "ANY 1 (*)"}))
 def test_a_failover_loses_no_commit(cluster):
@@ -419,6 +429,7 @@ def test_etcd_survives_failovers(cluster_factory):
     assert (result.verdict, result.notes) == ("passed", [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("system", "remedy"),
     [
@@ -465,6 +476,7 @@ def test_sentinel_loses_all_data_if_a_primary_without_a_log_returns_quickly(clus
     assert LOSS_IN_FAILOVER not in words_of(failure)
 
 
+@pytest.mark.slow
 def test_the_result_says_that_cutheal_has_promoted_a_replica(cluster_factory):
     cluster = cluster_factory(program=require(Redis(nodes=3)))
     assert promotions_in(cluster.check_replication("partition", **BRIEFLY)) == []

@@ -8,7 +8,13 @@ from cutheal.systems import Etcd, Galera, MySQL, Postgres, Redis
 from cutheal.systems.redis_server import DAMAGED_TAIL, RedisServer
 from tests.systems.contract import require
 from tests.systems.fetched import ETCD_WITH_SNAPSHOT_BUG, ETCD_WITH_SNAPSHOT_FIX
-from tests.systems.test_replication import APPEND_ONLY, SEMISYNCHRONOUS, STORES, SYNCHRONOUS, words_of
+from tests.systems.scenarios.test_replication import (
+    APPEND_ONLY,
+    SEMISYNCHRONOUS,
+    STORES,
+    SYNCHRONOUS,
+    words_of,
+)
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs_linux, pytest.mark.timeout(3600)]
 

@@ -20,7 +20,7 @@ from cutheal.systems import (
 )
 from cutheal.systems.postgres_settings import with_changed_standbys
 from tests.systems.contract import require, wait_for_writes, within_s
-from tests.systems.test_replication import APPEND_ONLY, SEMISYNCHRONOUS, STORES, SYNCHRONOUS
+from tests.systems.scenarios.test_replication import APPEND_ONLY, SEMISYNCHRONOUS, STORES, SYNCHRONOUS
 
 pytestmark = [
     pytest.mark.timeout(900),

@@ -6,7 +6,7 @@ import pytest
 from cutheal import LONG_SCENARIOS, NodeDied
 from cutheal.systems import Etcd, Galera, MongoReplicaSet, MySQL, Postgres
 from tests.systems.contract import require
-from tests.systems.test_replication import STORES, SYNCHRONOUS, findings_of, words_of
+from tests.systems.scenarios.test_replication import STORES, SYNCHRONOUS, findings_of, words_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 

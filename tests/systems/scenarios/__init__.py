@@ -1,0 +1,1 @@
+"""Replication checks of the ready-made systems."""
