@@ -6,7 +6,7 @@ from string import digits
 from cutheal import HostPort, NodePlan
 
 READ_PEERS = r"""stem=$(echo {name} | sed 's/[0-9]*$//')
-peers=$(echo "$1" | tr , '\n' | sed -n "s/^\($stem[0-9]*\)=\(.*\):.*/\1 \2/p"); shift"""
+peers=$(IFS=,; printf '%s\n' $1 | sed -n "s/^\($stem[0-9]*\)=\(.*\):.*/\1 \2/p"); shift"""
 """Lines of a start script. They take `{links}` from its arguments, and set `peers` to lines "NAME HOST"."""
 
 

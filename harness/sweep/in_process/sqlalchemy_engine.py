@@ -22,7 +22,6 @@ from cutheal.harness.sweep.in_process.calling import (
     after_init,
     as_awaitable,
     hook,
-    note_missing_hook,
     run_blocking,
     run_in_loop,
 )
@@ -66,7 +65,7 @@ def roll_back_broken_sessions(among: Collection[object] | None = None) -> None:
 
 
 class SqlalchemyHooks:
-    """The hooks in SQLAlchemy 1.4.24 and later."""
+    """The hooks in SQLAlchemy."""
 
     def __init__(self, reporter: Reporter, databases: Databases) -> None:
         self._reporter = reporter
@@ -78,9 +77,6 @@ class SqlalchemyHooks:
 
     def hook_connections(self, module: ModuleType) -> None:
         """Intercept statements and commits, in `sqlalchemy.engine.base`."""
-        if not hasattr(sys.modules["sqlalchemy.engine.interfaces"].Dialect, "get_driver_connection"):
-            note_missing_hook("sqlalchemy", "Dialect.get_driver_connection, which came with version 1.4.24")
-            return
         after_init(module.Connection, lambda connection: self._hook_dialect(connection.dialect))
         hook(module.Connection, "_begin_impl", self._wrap_begin)
         hook(module.Connection, "_commit_impl", self._wrap_commit)

@@ -543,9 +543,9 @@ NOT_FAULTS = {
     "Cluster": "check check_replication record service_owned_by capture messages stall_warning close "
     "host describe agent probe_links",
     "Node": "port_of view view_or_reason raft_or_reason has_logged close",
-    "DiskControl": "counts forget begin_to_lose_power delays_suspended",
+    "DiskControl": "counts forget inject begin_to_lose_power delays_suspended",
 }
-"""The public methods that neither inject a fault nor wait."""
+"""The public methods that neither inject a fault nor wait, or that only cutheal calls."""
 
 
 def test_the_contract_is_complete() -> None:

@@ -1,9 +1,10 @@
-"""Fetches the kernel, the Debian packages and the wheels of the ARM64 guest into cutheal's cache.
+"""Fetches the kernel, the Debian packages, Python and the wheels of the ARM64 guest into cutheal's cache.
 
 apt uses this machine's sources, but keeps its state in a temporary directory. To get newer packages, remove
 `~/.cache/cutheal/arm64-guest`.
 """
 
+import asyncio
 import os
 import shutil
 import subprocess
@@ -13,12 +14,16 @@ from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import rattler
+
 from cutheal.harness.machine.builds import cache_directory
 from tests.machine.virtual_machine import MODULES, ROOT, unpack, unpack_boot_files
 
-PYTHON = "/usr/bin/python3"
-PYTHON_VERSION = "3.11"
-SITE_PACKAGES = f"usr/local/lib/python{PYTHON_VERSION}/dist-packages"
+PYTHON_VERSION = "3.15"
+PYTHON_PREFIX = "opt/python"
+"""Debian's Python is too old, so this one is from conda-forge."""
+PYTHON = f"/{PYTHON_PREFIX}/bin/python{PYTHON_VERSION}"
+LIBRARY = f"{PYTHON_PREFIX}/lib/python{PYTHON_VERSION}"
 
 PACKAGES = (
     "base-files",
@@ -27,7 +32,7 @@ PACKAGES = (
     "dash",
     "grep",
     "libc-bin",
-    "python3",
+    "libstdc++6",
     "redis-server",
     "sed",
     "util-linux",
@@ -80,7 +85,7 @@ def fetch_guest_files() -> Path:
 
 def compile_modules(*directories: Path) -> None:
     """Write bytecode, which is the same on every CPU. The guest would need minutes for it in every run."""
-    _run(PYTHON, "-m", "compileall", "-q", *map(str, directories))
+    _run(sys.executable, "-m", "compileall", "-q", *map(str, directories))
 
 
 def _prepare_apt(directory: Path) -> list[str]:
@@ -102,13 +107,38 @@ def _fill_root(root: Path, archives: list[Path]) -> None:
     for name in ("passwd", "group"):
         shutil.copyfile(root / f"usr/share/base-passwd/{name}.master", root / "etc" / name)
     (root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+    asyncio.run(_install_python(root / PYTHON_PREFIX))
     # uv evaluates environment markers for the guest. pip would evaluate them for this machine's Python, and
     # leave out a dependency that only the guest's needs.
-    install = [sys.executable, "-m", "uv", "pip", "install", "--target", str(root / SITE_PACKAGES)]
+    install = [
+        sys.executable,
+        "-m",
+        "uv",
+        "pip",
+        "install",
+        "--target",
+        str(root / LIBRARY / "site-packages"),
+    ]
     install += [f"--python-version={PYTHON_VERSION}", f"--python-platform={PLATFORM}"]
     install += ["--only-binary=:all:", "--no-binary=cutheal"]
     _run(*install, "--link-mode=copy", "--editable", str(ROOT), *WHEELS)
-    compile_modules(root / SITE_PACKAGES, root / f"usr/lib/python{PYTHON_VERSION}")
+    compile_modules(root / LIBRARY)
+
+
+async def _install_python(prefix: Path) -> None:
+    platform = rattler.Subdir("linux-aarch64")
+    system = [
+        rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), "0")
+        for name, version in (("__glibc", "2.36"), ("__linux", "6.1"), ("__unix", "0"))
+    ]
+    records = await rattler.solve(
+        ["conda-forge"],
+        [f"python {PYTHON_VERSION}.* *_cp{PYTHON_VERSION.replace('.', '')}"],
+        platforms=[platform, rattler.Subdir("noarch")],
+        virtual_packages=system,
+        channel_relations="disabled",
+    )
+    await rattler.install(records, prefix, platform=platform, show_progress=False)
 
 
 def _run(*command: str) -> None:

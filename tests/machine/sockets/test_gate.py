@@ -126,6 +126,7 @@ def test_a_forgotten_client_does_not_pass_to_another_listener_of_cutheal(stack):
 def test_a_client_that_has_reset_its_connection_is_refused(stack, leaves_listener):
     server = Server(stack, leads_to=("127.0.0.1", 1))
     with socket_of(STRANGER) as client:
+        client.bind(("127.0.0.1", 0))  # `connect` alone could share its port with another connection.
         client.connect(server.address)
         client.sendall(b"DROP TABLE")
         client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)

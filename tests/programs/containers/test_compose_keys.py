@@ -272,7 +272,7 @@ def fake_tool(tmp_path, script):
 @pytest.mark.parametrize(
     ("script", "named"),
     [
-        (f"echo '{'[' * 5000}'", "100"),
+        (f"echo '{'[' * 5000}{']' * 5000}'", "100"),
         ("truncate -s 65M /dev/stdout", "64 MiB"),
         ("echo services:", "JSON"),
     ],
