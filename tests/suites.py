@@ -16,8 +16,8 @@ ROOT = Path(__file__).parent.parent
 TESTPATHS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]["testpaths"]
 QUICK = [str(path.relative_to(ROOT)) for pattern in TESTPATHS for path in sorted(ROOT.glob(pattern))]
 
-USUAL = "not slow or essential"
-FURTHER = "slow and not essential and not frameworks"
+USUAL = "not slow or (essential and not other_version)"
+FURTHER = f"not ({USUAL}) and not frameworks"
 
 
 class Suite(NamedTuple):

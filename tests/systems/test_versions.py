@@ -11,7 +11,7 @@ from tests.systems import test_etcd, test_mysql, test_postgres, test_redis
 from tests.systems.contract import require, wait_for_writes
 from tests.systems.fetched import MYSQL, POSTGRES, REDIS, VALKEY
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.other_version]
 
 SERVERS = Path("/opt/cutheal-servers")
 ETCD = SERVERS / "etcd"
