@@ -128,7 +128,9 @@ def _fill_root(root: Path, archives: list[Path]) -> None:
 async def _install_python(prefix: Path) -> None:
     platform = rattler.Subdir("linux-aarch64")
     system = [
-        rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), "0")
+        rattler.GenericVirtualPackage(
+            rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0")
+        )
         for name, version in (("__glibc", "2.36"), ("__linux", "6.1"), ("__unix", "0"))
     ]
     records = await rattler.solve(
