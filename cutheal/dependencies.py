@@ -16,7 +16,7 @@ OLDEST = {
     "jinja2": "3.1.6",
     "msgspec": "0.22",
     "packaging": "25.0",
-    "pluggy": "1.6",
+    "pluggy": "1.7",
     "prometheus-client": "0.23.1",
     "prompt-toolkit": "3.0.52",
     "psutil": "7.1.3",
