@@ -14,8 +14,15 @@ from tests.packaging.test_installed import run, wheel_from_sdist, write
 pytestmark = [pytest.mark.slow, pytest.mark.takes_long]
 
 PINS = {
-    "flask": ("flask==3.1.2", "jinja2==3.1.6", "cryptography==46.0.3", "pytest==9.0.0", "urllib3==2.5.0"),
-    "asyncio": ("pytest==9.0.1", "pytest-asyncio==1.3.0", "setuptools==80.9.0"),
+    "flask": (
+        "flask==3.1.2",
+        "jinja2==3.1.6",
+        "cryptography==46.0.3",
+        "pytest==9.0.0",
+        "urllib3==2.5.0",
+        "pygments<3",
+    ),
+    "asyncio": ("pytest==9.0.1", "pytest-asyncio==1.3.0", "setuptools==80.9.0", "pygments<3"),
 }
 
 PROJECT = {
