@@ -1,10 +1,12 @@
 """The event loop that the proxies run on handles extreme timers and slow callbacks."""
 
+import errno
 import socket
 from contextlib import ExitStack
 
 import pytest
 
+from cutheal.harness.machine import event_loop
 from cutheal.harness.machine.event_loop import READ, EventLoop, Listener
 
 
@@ -33,3 +35,12 @@ def test_slow_accept_callbacks_do_not_starve_timers(monkeypatch: pytest.MonkeyPa
         loop.run()
     loop.close()
     assert len(accepted) == 1
+
+
+def test_an_error_is_logged_although_no_descriptor_is_left_for_its_traceback(monkeypatch, capsys):
+    def fail(**_):
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    monkeypatch.setattr(event_loop.traceback, "print_exc", fail)
+    event_loop._call_logging_errors({}.pop, "missing")
+    assert "KeyError('missing')" in capsys.readouterr().err

@@ -121,7 +121,10 @@ def _open_table() -> SocketTable | None:
 
 def _is_known_when_closed(owner: sock_diag.Owner, table: SocketTable) -> bool:
     """Return False if the kernel may attribute a closed socket to root only for lack of a user."""
-    return owner.user != ROOT or (owner.cgroup is not None and owner.cgroup == table.own_cgroup)
+    try:
+        return owner.user != ROOT or (owner.cgroup is not None and owner.cgroup == table.own_cgroup)
+    except OSError:  # Finding our own cgroup takes sockets, and no descriptor is left.
+        return False
 
 
 def _process_name(pid: int) -> str | None:
