@@ -24,11 +24,22 @@ _UNRELATED = re.compile(
 STEPS_SHOWN = 5
 """A failure lists so many steps on each side of its point. Replacing a file safely takes five."""
 
+_ROUNDING_S = 1e-6
+"""An instant this much later than an event is still after it in nanoseconds, on any clock."""
+
 
 class Instant(NamedTuple):
     """A moment between two steps of a node, or the end of the recording."""
 
     time: float
+    node: str
+
+
+class AcknowledgedWrite(NamedTuple):
+    """The CLOCK_MONOTONIC times of a request and its response, and the node that was asked."""
+
+    began: float
+    ended: float
     node: str
 
 
@@ -79,8 +90,28 @@ class RecordedSteps:
             for index in range(first, stop + 1) if first < stop else ():
                 before, after = steps[index - 1] if index else None, steps[index] if index < stop else None
                 time = self._time_between(before, after)
-                if not any(since < time <= until for since, until in self._gaps):
+                if self._are_files_known(time):
                     yield Interval(Instant(time, node), before, after)
+
+    def hastiest(self, writes: Iterable[AcknowledgedWrite]) -> Instant | None:
+        """Return the instant after the acknowledgment for which the disks of all nodes have done least.
+
+        A store that acknowledges too early is soon done with the write, so a later instant may hide that.
+        """
+
+        def effort(write: AcknowledgedWrite) -> tuple[int, float]:
+            steps = sum(
+                self._index(node, write.ended) - self._index(node, write.began) for node in self._steps
+            )
+            return steps, write.ended - write.began
+
+        usable = [
+            write for write in writes if write.began > self._began and self._are_files_known(write.ended)
+        ]
+        if not usable:
+            return None
+        write = min(usable, key=effort)
+        return Instant(write.ended + _ROUNDING_S, write.node)
 
     def position(self, node: str, time: float) -> str:
         """Say where a node is at an instant, such as "between writing `a` and syncing `a`, while ..."."""
@@ -129,6 +160,9 @@ class RecordedSteps:
             late = (step for step in steps[stop:] if _is_mapped_data(step) and step.paths not in seen)
             found += dict.fromkeys(_name_file(node, step) for step in late)
         return found
+
+    def _are_files_known(self, time: float) -> bool:
+        return time <= self._ended and not any(since < time <= until for since, until in self._gaps)
 
     def _relevant(self, steps: Sequence[Step]) -> Iterator[Step]:
         """Yield the steps that make a difference. Without a power loss, the only such sync is an `msync`."""

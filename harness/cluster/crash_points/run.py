@@ -3,6 +3,7 @@
 import math
 from bisect import bisect_left
 from collections import Counter
+from collections.abc import Iterable
 from contextlib import suppress
 from enum import Enum, auto
 from pathlib import Path
@@ -17,7 +18,12 @@ from cutheal.harness.cluster.crash_points.node_restarts import (
 )
 from cutheal.harness.cluster.crash_points.phases import Phase, Phases
 from cutheal.harness.cluster.crash_points.point import CrashPoint
-from cutheal.harness.cluster.crash_points.recorded_steps import Instant, Period, RecordedSteps
+from cutheal.harness.cluster.crash_points.recorded_steps import (
+    AcknowledgedWrite,
+    Instant,
+    Period,
+    RecordedSteps,
+)
 from cutheal.harness.cluster.crash_points.run_log import CrashPointRuns
 from cutheal.harness.cluster.crash_points.saved_point import SavedPoint
 from cutheal.harness.cluster.crash_points.selection import PointSelection, choose_instants
@@ -209,8 +215,11 @@ class CrashPointRun:
                 return point
         return None
 
-    def try_end_first(self) -> None:
-        """Before the loop, make the end of the recording its first point, whatever its kind."""
+    def try_acknowledgments_first(self, writes: Iterable[AcknowledgedWrite]) -> None:
+        """Before the loop, begin it with the end of the recording, and then the hastiest of some writes."""
+        assert self._recorded is not None, "the recording is finished"
+        if instant := self._recorded.hastiest(writes):
+            self.turns.put_first(instant)
         self.turns.put_first(Instant(self._ended, self._nodes[0].name))
 
     def skip(self, reason: str) -> None:

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cutheal.harness.cluster.crash_points.phases import Phase, Phases
-from cutheal.harness.cluster.crash_points.recorded_steps import Instant, RecordedSteps
+from cutheal.harness.cluster.crash_points.recorded_steps import AcknowledgedWrite, Instant, RecordedSteps
 from cutheal.harness.cluster.crash_points.selection import POINTS_MIN, PointSelection, choose_instants
 from cutheal.harness.cluster.leaders.leader_finder import Sighting
 from cutheal.harness.faults.active import ActiveFault
@@ -112,6 +112,22 @@ def test_a_power_loss_gets_a_point_after_the_rare_write_that_it_can_cut():
     steps = writes(*"aaaaaaaaab")
     steps[1] = steps[1]._replace(crossed_unit=4096)
     assert 3 in default_and_further({"s1": steps}, power_loss=True)[0]
+
+
+@pytest.mark.parametrize(
+    ("periods", "gaps", "ended"),
+    [
+        pytest.param([(0.5, 1.1), (2.1, 2.9), (2.9, 3.1)], [], 2.9, id="the fewest steps"),
+        pytest.param([(4.5, 5.1), (3.1, 3.9)], [], 3.9, id="the steps of any node"),
+        pytest.param([(1.1, 1.9), (2.1, 2.2), (3.1, 3.9)], [], 2.2, id="then the fastest"),
+        pytest.param([(0.5, 1.1), (2.1, 2.9)], [(2.5, 3)], 1.1, id="not where the files are unknown"),
+        pytest.param([(-0.2, -0.1), (0.5, 1.1), (END, END + 1)], [], 1.1, id="not outside the recording"),
+    ],
+)
+def test_the_hastiest_acknowledgment_gets_a_point_right_after_it(periods, gaps, ended):
+    steps = recorded({"s1": writes(*"aaa"), "s2": writes("a", since=5)}, gaps=gaps)
+    instant = steps.hastiest(AcknowledgedWrite(*period, "s1") for period in periods)
+    assert ended < instant.time < ended + 0.001
 
 
 def test_a_sync_is_a_point_only_with_power_loss():

@@ -6,7 +6,11 @@ checks the store at one instant of that recording after another.
 This finds two writes to disk that are in the wrong order.
 """
 
+from collections.abc import Iterator
+
+from cutheal.harness.checkers.grouping import successful
 from cutheal.harness.cluster.crash_points.points import crash_points_of
+from cutheal.harness.cluster.crash_points.recorded_steps import AcknowledgedWrite
 from cutheal.harness.cluster.crash_points.run import CrashPointRun
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.clients import load
@@ -60,7 +64,7 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
         stage.verdict.observe(Case.OUTSIDE_STATE, str(error))
         return
     # A write that is acknowledged too early is lost at the most common kind of point, which would come last.
-    points.run.try_end_first()
+    points.run.try_acknowledgments_first(_acknowledged_writes(stage))
     try_all_points(stage.check, points.run)
 
 
@@ -71,6 +75,17 @@ def power_loss(stage: Stage, a: Node, b: Node, c: Node) -> None:
     This finds a change that is acknowledged before its sync, and a torn end of a log that is not cut off.
     """
     crash_points(stage, a, b, c, power_loss=True)
+
+
+def _acknowledged_writes(stage: Stage) -> Iterator[AcknowledgedWrite]:
+    """Yield the writes that a store has to keep. A delete, or a write of the same value, may need no step."""
+    history = stage.client.history.snapshot()
+    values = set()
+    for write in successful(history.operations, "write"):
+        if write.returned_ns and write.value not in values:
+            values.add(write.value)
+            began, ended = (history.pace.real(ns) / 1e9 for ns in (write.invoked_ns, write.returned_ns))
+            yield AcknowledgedWrite(began, ended, write.node)
 
 
 def _change_few_keys(stage: Stage, run: CrashPointRun, here: Node, there: Node) -> None:
