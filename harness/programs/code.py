@@ -8,7 +8,6 @@ import importlib.util
 import inspect
 import json
 import sys
-from annotationlib import Format
 from collections.abc import Callable
 from importlib.machinery import ModuleSpec
 from pathlib import Path
@@ -17,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from cutheal.execution.signatures import signature_of
 from cutheal.harness.programs.protocol import ProgramError
 from cutheal.outcomes.errors import CuthealError
 
@@ -73,9 +73,7 @@ def code_of(target: Callable[..., Any] | str) -> Code:
 def is_application(target: Any) -> bool:
     """Return whether something needs the two arguments of a WSGI application, or the three of an ASGI one."""
     try:
-        parameters = inspect.signature(
-            target, follow_wrapped=False, annotation_format=Format.FORWARDREF
-        ).parameters.values()
+        parameters = signature_of(target, follow_wrapped=False).parameters.values()
     except TypeError, ValueError:
         return False
     required = [p.name for p in parameters if p.default is p.empty and p.kind <= p.POSITIONAL_OR_KEYWORD]

@@ -39,7 +39,7 @@ def _outline(function: Callable[..., object]) -> inspect.Signature:
             annotation=parameter.empty,
             default=parameter.empty if parameter.default is parameter.empty else None,
         )
-        for parameter in inspect.signature(function).parameters.values()
+        for parameter in inspect.signature(function).parameters.values()  # noqa: TID251
     ]
     return inspect.Signature(parameters)
 

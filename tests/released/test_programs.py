@@ -22,6 +22,7 @@ from cutheal import (
     check_linearizable,
     read_history,
 )
+from cutheal.execution.signatures import signature_of
 from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.checkers.history import Call, HistoryWriter, Kind
 from cutheal.harness.programs.protocol import View
@@ -107,7 +108,7 @@ def bind_released_calls(released: inspect.Signature, today: inspect.Signature) -
 
 def parse_signature(text: str) -> inspect.Signature:
     """Parse the part of a line in `members.txt` that follows the opening parenthesis."""
-    return inspect.signature(eval(f"lambda {text.removesuffix(')')}: 0"))
+    return signature_of(eval(f"lambda {text.removesuffix(')')}: 0"))
 
 
 def test_classes_have_all_members_that_the_last_release_documents() -> None:

@@ -1,11 +1,10 @@
 """The arguments of a drill. A wrong one gets one line, before any fault."""
 
-import inspect
-from annotationlib import Format
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from math import inf
 
+from cutheal.execution.signatures import signature_of
 from cutheal.harness.cluster.drills.results import DRILLS
 from cutheal.harness.cluster.nodes.node import Node
 
@@ -89,7 +88,7 @@ def _check_functions(operation: object, done: object) -> None:
 
 def _accepts(function: Callable[..., object], *arguments: object) -> bool:
     try:
-        signature = inspect.signature(function, follow_wrapped=False, annotation_format=Format.FORWARDREF)
+        signature = signature_of(function, follow_wrapped=False)
     except TypeError, ValueError:  # Some functions in C have none, and their first call decides.
         return True
     try:

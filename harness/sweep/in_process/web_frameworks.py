@@ -5,14 +5,14 @@ Routers are the project's code and can raise anything. A request is then named a
 
 import re
 import sys
-from annotationlib import Format
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from inspect import getsource, iscoroutinefunction, signature
+from inspect import getsource, iscoroutinefunction
 from types import MethodType, ModuleType
 from typing import Any
 
+from cutheal.execution.signatures import signature_of
 from cutheal.harness.sweep.in_process.arguments import copy_of_django_request
 from cutheal.harness.sweep.in_process.calling import Method, as_awaitable, hook, run_blocking
 from cutheal.harness.sweep.in_process.operations import CURRENT_REQUEST, Operations
@@ -189,7 +189,7 @@ def _is_view_hook(method: MethodType) -> bool:
     if method.__name__ not in _VIEW_HOOKS or method.__module__.startswith("django."):
         return False
     with suppress(OSError, IndexError):
-        view_parameter = list(signature(method, annotation_format=Format.FORWARDREF).parameters)[1]
+        view_parameter = list(signature_of(method).parameters)[1]
         return not re.search(rf"(?<![\w.]){view_parameter}\(", getsource(method))
     return True
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from types import ModuleType
 
+from cutheal.execution.signatures import signature_of
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from tests.network.proxies.contract.backend import Server
 from tests.network.proxies.contract.basic_checks import concurrency, forwarding, http_protocol
@@ -110,5 +111,5 @@ def _is_check(value: object, module: ModuleType) -> bool:
     return (
         inspect.isfunction(value)
         and value.__module__ == module.__name__
-        and list(inspect.signature(value).parameters) == ["server"]
+        and list(signature_of(value).parameters) == ["server"]
     )
