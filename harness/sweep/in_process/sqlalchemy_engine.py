@@ -22,6 +22,7 @@ from cutheal.harness.sweep.in_process.calling import (
     after_init,
     as_awaitable,
     hook,
+    note_missing_hook,
     run_blocking,
     run_in_loop,
 )
@@ -77,6 +78,9 @@ class SqlalchemyHooks:
 
     def hook_connections(self, module: ModuleType) -> None:
         """Intercept statements and commits, in `sqlalchemy.engine.base`."""
+        if not hasattr(sys.modules["sqlalchemy.engine.interfaces"].Dialect, "get_driver_connection"):
+            note_missing_hook("sqlalchemy", "Dialect.get_driver_connection")
+            return
         after_init(module.Connection, lambda connection: self._hook_dialect(connection.dialect))
         hook(module.Connection, "_begin_impl", self._wrap_begin)
         hook(module.Connection, "_commit_impl", self._wrap_commit)

@@ -59,6 +59,18 @@ def test_a_hook_that_cannot_attach_is_named(tmp_path):
     assert any("Flask.wsgi_app" in hook for hook in run.report["missing_hooks"])
 
 
+def test_a_sqlalchemy_that_hides_the_connection_of_its_driver_is_named(tmp_path):
+    project = project_in(tmp_path)
+    project.write("site-packages/sqlalchemy/__init__.py", "from sqlalchemy.engine import interfaces, base")
+    project.write("site-packages/sqlalchemy/engine/__init__.py", "")
+    project.write("site-packages/sqlalchemy/engine/interfaces.py", "class Dialect: pass")
+    project.write("site-packages/sqlalchemy/engine/base.py", "class Connection: pass")
+    project.edit("pytest.ini", "pythonpath = .", "pythonpath = . site-packages")
+    project.write("orm_checks.py", "import sqlalchemy\ndef test_nothing(): pass")
+    run = project.sweep("orm_checks.py")
+    assert any("Dialect.get_driver_connection" in hook for hook in run.report["missing_hooks"])
+
+
 def test_the_savepoint_that_cutheal_gives_a_session_gets_no_fault(tmp_path):
     project = project_in(tmp_path)
     project.write(
