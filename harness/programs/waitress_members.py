@@ -17,7 +17,7 @@ _MEMBERS = {
         "total_outbufs_len",
         "write_soon",
     ),
-    "waitress.parser:HTTPRequestParser": ("body_rcv", "get_body_stream", "path"),
+    "waitress.parser:HTTPRequestParser": ("body_rcv", "error", "get_body_stream", "path"),
     "waitress.server:TcpWSGIServer": (
         "active_channels",
         "add_task",
@@ -37,9 +37,12 @@ _MEMBERS = {
     ),
     "waitress.task:WSGITask": (
         "build_response_header",
+        "close_on_finish",
         "content_bytes_written",
         "content_length",
         "has_body",
+        "request",
+        "service",
         "wrote_header",
     ),
     "waitress.trigger:trigger": ("pull_trigger", "trigger"),
