@@ -69,9 +69,19 @@ NODECORE = Target(
 
 
 def quick_tests_in(*directories: str) -> tuple[str, ...]:
-    """Return a part of the quick suite, which is the suite that the mutants measure."""
+    """Return a part of the quick suite."""
     return tuple(path for path in QUICK if path.startswith(directories))
 
+
+# These are about the mutated code too, but are not in the quick suite.
+CLUSTER_TESTS = tuple(
+    f"tests/cluster/{name}.py"
+    for name in ("test_injecting_faults", "test_stalls", "test_teardown_errors", "nodes/test_crashes")
+)
+FIXTURE_TESTS = tuple(
+    f"tests/fixtures/test_{name}.py"
+    for name in ("failures", "fixtures", "headlines", "idle_proxy_cuts", "own_nodes", "reuse", "watch")
+)
 
 HARNESS = Target(
     sources=(
@@ -82,6 +92,8 @@ HARNESS = Target(
     suites=(
         Suite("waits", quick_tests_in("tests/cluster", "tests/machine"), TOXIPROXY),
         Suite("proxies", ("tests/faults", "tests/network/proxies"), TOXIPROXY),
+        Suite("clusters", CLUSTER_TESTS, TOXIPROXY),
+        Suite("fixtures", FIXTURE_TESTS, TOXIPROXY, is_traced=False, min_timeout_s=30),
         PROGRAM,
         INTEGRATION,
     ),
