@@ -88,15 +88,11 @@ step_downloads() {
     if ! compgen -G '/opt/kafka/libs/kafka_2.*.jar' >/dev/null; then
         quietly mvn --batch-mode --file tests/systems/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=/opt/kafka/libs
     fi
-    install_old_pycrdt .venv
+    # It has no wheel for this Python, so it is built for the stable ABI.
+    PYO3_USE_ABI3_FORWARD_COMPATIBILITY=1 uv pip install --quiet --python .venv --no-deps --target .venv/old-pycrdt pycrdt==0.12.43
     uv venv --quiet --allow-existing --python .venv .venv/devpi
     uv pip install --quiet --compile-bytecode --python .venv/devpi devpi-server==6.18.0
     ln -sf ../devpi/bin/devpi-{init,server} .venv/bin/
-}
-
-# It has no wheel for this Python, so it is built for the stable ABI.
-install_old_pycrdt() {
-    PYO3_USE_ABI3_FORWARD_COMPATIBILITY=1 .venv/bin/uv pip install --quiet --python "$1" --no-deps --target "$1/old-pycrdt" pycrdt==0.12.43
 }
 
 # Build the second versions of NATS and etcd, and the kernel for deterministic runs, unless they exist.
@@ -128,7 +124,6 @@ create_recording_environment() {
     install -d -m 0755 .tox
     .venv/bin/uv venv --quiet --allow-existing --python .venv "$environment"
     .venv/bin/uv pip install --quiet --python "$environment" --editable '.[test]'
-    install_old_pycrdt "$environment"
     "$environment/bin/python" -m tests.line_coverage install
 }
 

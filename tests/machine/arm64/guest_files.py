@@ -17,6 +17,7 @@ from tempfile import TemporaryDirectory
 import rattler
 
 from cutheal.harness.machine.builds import cache_directory
+from cutheal.systems.downloads import CHANNEL_VARIABLE
 from tests.machine.virtual_machine import MODULES, ROOT, unpack, unpack_boot_files
 
 PYTHON_VERSION = "3.15"
@@ -134,7 +135,7 @@ async def _install_python(prefix: Path) -> None:
         for name, version in (("__glibc", "2.36"), ("__linux", "6.1"), ("__unix", "0"))
     ]
     records = await rattler.solve(
-        ["conda-forge"],
+        [os.environ.get(CHANNEL_VARIABLE) or "conda-forge"],
         [f"python {PYTHON_VERSION}.* *_cp{PYTHON_VERSION.replace('.', '')}"],
         platforms=[platform, rattler.Subdir("noarch")],
         virtual_packages=system,
