@@ -68,7 +68,8 @@ def test_a_sqlalchemy_that_hides_the_connection_of_its_driver_is_named(tmp_path)
     project.edit("pytest.ini", "pythonpath = .", "pythonpath = . site-packages")
     project.write("orm_checks.py", "import sqlalchemy\ndef test_nothing(): pass")
     run = project.sweep("orm_checks.py")
-    assert any("Dialect.get_driver_connection" in hook for hook in run.report["missing_hooks"])
+    assert run.exit_code == 3
+    assert "Dialect.get_driver_connection" in run.output
 
 
 def test_the_savepoint_that_cutheal_gives_a_session_gets_no_fault(tmp_path):
