@@ -10,6 +10,7 @@ from cutheal.harness.load.figures import add_bands, new_figure, save_figure, use
 from cutheal.harness.load.latencies import Latencies
 from cutheal.harness.load.load_result import LoadResult, StallSample, TimeBucket
 from cutheal.harness.load.samples import BUCKET_REAL_S
+from cutheal.output.masking import masked
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -36,7 +37,7 @@ def _timeline_figure(result: LoadResult) -> Figure:
     _plot_latency(latency, result.over_time, speed)
     _plot_stalls(latency, result.stalls, speed)
     _plot_throughput(throughput, result)
-    bands = [(fault, since * speed, until * speed) for fault, since, until in result.bands]
+    bands = [(masked(fault), since * speed, until * speed) for fault, since, until in result.bands]
     for axes in (latency, throughput):
         add_bands(axes, bands, in_legend=axes is latency)
         axes.set_xlim(0, max(result.lasted_real_s, BUCKET_REAL_S) * speed)

@@ -136,7 +136,7 @@ class LoadResult:
             "stalls": self.stalls,
             "workers": list(self.workers),
             "problems": list(self.problems),
-            "faults": self.bands,
+            "faults": [list(band) for band in self.bands],
             "over_time": self.over_time,
             "histograms_us": {
                 "latency": self.latency.encoded(),

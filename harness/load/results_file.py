@@ -11,9 +11,13 @@ from cutheal.files.text_files import UnreadableFile, read_json_text
 from cutheal.harness.load.conditions import machine_conditions
 from cutheal.harness.load.load_result import LoadResult
 from cutheal.outcomes.errors import CuthealError
+from cutheal.output.masking import masked_data
 
 FORMAT = "cutheal load 1"
 DOCUMENT_MAX_MIB = 256
+
+_FIELDS_WITH_TEXT = ("examples", "problems", "faults")
+"""These quote errors and patterns, which may have secrets."""
 
 _Latencies = TypedDict("_Latencies", {"p50": float, "p90": float, "p99": float, "p99.9": float, "max": float})
 COMPARED_LATENCIES = tuple(_Latencies.__annotations__)
@@ -54,7 +58,10 @@ def results_as_json(results: Sequence[LoadResult]) -> dict[str, Any]:
 def write_results(path: Path, results: Sequence[LoadResult], xdist_workers: int | None = None) -> None:
     """Write the file, and create its directory if necessary. Without xdist, a run has 0 workers."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    content = results_as_json(results) | {"xdist_workers": xdist_workers}
+    content = results_as_json(results)
+    content["xdist_workers"] = xdist_workers
+    for load in content["loads"]:
+        load.update(masked_data({name: load[name] for name in _FIELDS_WITH_TEXT}))
     path.write_text(json.dumps(content, indent=1) + "\n", encoding="utf-8")
 
 
