@@ -68,6 +68,13 @@ def test_a_write_through_plain_sqlite3_is_a_gap_that_an_entry_or_an_exemption_cl
     assert sweep(shop, f"\n\n{tests}", "--cutheal-sweep-strict").exit_code == 0
 
 
+@pytest.mark.slow
+def test_a_clean_sweep_fails_if_a_report_cannot_be_written(shop: SampleProject):
+    tests = "def test_charge(): ledger.charge(ledger.open_ledger())"
+    run = sweep(shop, tests, "--cutheal-sweep-exempt=table charges", "--cutheal-sweep-html=/dev/full")
+    assert (run.exit_code, run.report["rating"]) == (4, "fact")
+
+
 def test_a_write_through_aiosqlite_is_a_gap(shop: SampleProject):
     run = sweep(shop, "def test_charge(): asyncio.run(ledger.charge_later())")
     assert run.exit_code == 3

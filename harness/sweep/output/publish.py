@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import NamedTuple
 
 from rich.console import Console
 
@@ -19,6 +20,7 @@ from cutheal.harness.sweep.output.phrases import HOW_TO_ACCEPT
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.output.terminal import print_line, print_summary, print_verdict
 from cutheal.harness.sweep.results import SweepResult
+from cutheal.output.masking import masked_if_learned
 from cutheal.output.workflow_commands import is_on_github
 
 _OWN_REPORT = rb'"format": *"cutheal sweep| - cutheal sweep</title>'
@@ -48,6 +50,13 @@ class OutputOptions:
     verbosity: int = 0
 
 
+class Publication(NamedTuple):
+    """The verdict, and whether every requested report has been written."""
+
+    review: Review
+    has_all_reports: bool
+
+
 def check_output_options(options: OutputOptions) -> None:
     """Refuse bad options before the sweep spends any time. No file is changed.
 
@@ -73,7 +82,7 @@ def check_output_options(options: OutputOptions) -> None:
             raise UnwritableFile(f"cannot write {path}: two options name this file")
 
 
-def publish(result: SweepResult, options: OutputOptions, console: Console) -> Review:
+def publish(result: SweepResult, options: OutputOptions, console: Console) -> Publication:
     """Print the summary, write the reports, and return the verdict.
 
     A file that cannot be written costs one line of output, and does not affect the other files.
@@ -85,17 +94,19 @@ def publish(result: SweepResult, options: OutputOptions, console: Console) -> Re
         review = _accept_findings(review, options.accepted_path, console)
     elif review.new_gaps and not review.is_unfinished:
         print_line(console, HOW_TO_ACCEPT)
+    has_all_reports = True
     for name, path, render in _reports(options):
         try:
-            write_file(path, render(review))
+            write_file(path, masked_if_learned(render(review)))
         except UnwritableFile as error:
             print_line(console, f"cutheal: {error}", "red")
+            has_all_reports = False
         else:
             print_line(console, f"{name} report: {path}")
     if is_on_github():
         _publish_to_github(review, console)
     print_verdict(review, console)
-    return review
+    return Publication(review, has_all_reports)
 
 
 def _reports(options: OutputOptions) -> list[tuple[str, Path, Callable[[Review], str]]]:

@@ -42,7 +42,7 @@ class Published(NamedTuple):
 
 def published(result: SweepResult, **options: Any) -> Published:
     output = StringIO()
-    review = publish(result, OutputOptions(**options), Console(file=output, width=40, color_system=None))
+    review, _ = publish(result, OutputOptions(**options), Console(file=output, width=40, color_system=None))
     return Published(len(review.new_findings), output.getvalue(), review.rating)
 
 

@@ -18,6 +18,7 @@ from cutheal.harness.sweep.output.caveats import CaveatKind
 from cutheal.harness.sweep.output.files import UnwritableFile, write_file
 from cutheal.harness.sweep.output.publish import OutputOptions, check_output_options
 from cutheal.harness.sweep.results import AdviceKind, FindingKind, RequestOutcome, SiteStatus, SweepResult
+from cutheal.output.masking import learn
 from tests.pages import ROOT
 from tests.sweep.output.samples import UNTRUSTED, finding, full_sweep, published, sweep
 
@@ -116,6 +117,17 @@ def test_junit_and_the_job_summary_show_no_secret(tmp_path: Path, monkeypatch: p
     output = published(sweep([leaking]), junit_path=tmp_path / "junit.xml").output
     for text in (output, (tmp_path / "junit.xml").read_text(), (tmp_path / "summary").read_text()):
         assert ("redis://:***@db" in text, "HIDDEN" in text) == (True, False)
+
+
+def test_no_report_shows_a_secret_that_the_run_has_learned(tmp_path: Path) -> None:
+    learn("correct&horse-battery")
+    leaking = finding("reserve")
+    site = msgspec.structs.replace(leaking.site, label="POST /hooks/correct&horse-battery")
+    paths = {"json_path": tmp_path / "sweep.json", "html_path": tmp_path / "sweep.html"}
+    published(sweep([msgspec.structs.replace(leaking, site=site)]), **paths)
+    for text in map(Path.read_text, paths.values()):
+        assert ("/hooks/***" in text, "horse" in text) == (True, False)
+    assert json.loads(paths["json_path"].read_text())["new_findings"] == 1
 
 
 def test_checking_the_options_creates_nothing(tmp_path: Path) -> None:
