@@ -8,7 +8,7 @@ import uuid
 from contextlib import suppress
 
 from tests.replication.stores.last_writer_wins import Timestamped
-from tests.replication.stores.replica import Unavailable
+from tests.replication.stores.replica import Unavailable, first_batch
 
 
 class Quorum(Timestamped):
@@ -64,7 +64,7 @@ class Quorum(Timestamped):
     def sync(self, peer):
         hints = self.hints[peer]
         with self.lock:
-            sent = list(hints.values())
+            sent = first_batch(hints.values())
         run = self.call(peer, "store", entries=sent)
         self.suspects.discard(peer)
         with self.lock:
