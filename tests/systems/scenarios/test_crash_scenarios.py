@@ -21,9 +21,12 @@ pytestmark = [pytest.mark.slow, pytest.mark.needs_linux, pytest.mark.timeout(360
 DURABLE_STORES = STORES | {"redis": Redis(nodes=3, settings=APPEND_ONLY)}
 FREQUENT_SNAPSHOTS = {"snapshot-count": 300}
 
+BUDGETS_REAL_S = dict.fromkeys(["postgres", "patroni", "mysql", "galera", "mongodb"], 120)
+"""These start so slowly that a complete set can take hours. `tests/measurements/power_losses.py` has it."""
 
-def check(cluster_factory, system, scenario):
-    return cluster_factory(program=require(system), disk=True).check_replication(scenario)
+
+def check(cluster_factory, system, scenario, **options):
+    return cluster_factory(program=require(system), disk=True).check_replication(scenario, **options)
 
 
 @pytest.mark.parametrize(
@@ -53,7 +56,8 @@ def test_a_store_with_the_advised_settings_passes(cluster_factory, store, scenar
             check(cluster_factory, system, scenario)
         assert DAMAGED_TAIL in words_of(failure)
     else:
-        assert check(cluster_factory, system, scenario).verdict == "passed"
+        result = check(cluster_factory, system, scenario, budget_real_s=BUDGETS_REAL_S.get(store))
+        assert result.verdict == "passed"
 
 
 def test_etcd_without_the_fix_does_not_start_after_a_crash_in_a_snapshot(cluster_factory):
