@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from math import inf
 
 from cutheal.harness.checkers.operation import Operation, Outcome
+from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.headline import Event, Timeline
 from cutheal.harness.report.leaders import Leadership
 from cutheal.harness.report.run_record import FailoverRecord, RunRecord, Span
@@ -44,6 +45,9 @@ def fault_effects(
     successors = [leader for leader in _successors(timeline) if leader.since_ns >= record.began_ns]
     events = []
     for span in faults:
+        if span.facts.state == ProcessState.REMOVED:
+            events.append(Event(span.since_ns, _describe_removal(span, timeline)))
+            continue
         end_ns = record.failed_ns if span.until_ns is None else span.until_ns
         next_ns = min((_begin_ns(other) for other in faults if _begin_ns(other) > end_ns), default=inf)
         elected = [leader for leader in successors if _begin_ns(span) <= leader.since_ns < next_ns]
@@ -114,6 +118,17 @@ def _describe_fault(span: Span, end_ns: int, timeline: Timeline) -> str:
     if end_ns == span.since_ns:
         return text
     return f"{text}; lasted {_seconds(end_ns - span.since_ns, timeline)}"
+
+
+def _describe_removal(span: Span, timeline: Timeline) -> str:
+    """Say when a node had last led. A leader hands over before its removal, so no election follows that."""
+    if not timeline.leaders:
+        return span.what
+    ends_ns = [leader.until_ns or inf for leader in timeline.leaders if leader.node in span.facts.nodes]
+    if not ends_ns:
+        return f"{span.what}; it had not been seen to lead"
+    earlier = _seconds(round(max(0, span.since_ns - max(ends_ns))), timeline)
+    return f"{span.what}; it had led until {earlier} before"
 
 
 def _describe_leaders(span: Span, timeline: Timeline) -> str | None:

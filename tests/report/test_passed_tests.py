@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from cutheal.harness.faults.facts import FaultFacts, FaultKind
+from cutheal.harness.faults.facts import FaultFacts, FaultKind, process_facts
 from cutheal.harness.report.document import build_document
 from cutheal.harness.report.fault_effects import fault_effects, passed_headline
 from cutheal.harness.report.fault_timeline import with_downtimes
@@ -52,6 +52,17 @@ def test_an_effect_says_who_led_and_when_the_successor_came(successor_ns, expect
     assert time_ns == 2 * S
     assert re.search(f"3.00 s.*was s1.*{expected}", text)
     assert ("once" in passed_headline(RECORD, timeline, [])) == bool(successor_ns)
+
+
+@pytest.mark.parametrize(
+    ("removed", "expected"), [("s1", "led until 0.50 s"), ("s2", "not been seen to lead")]
+)
+def test_a_removal_says_when_its_node_had_led_and_is_credited_with_no_election(removed, expected):
+    leaders = [Leadership("s1", 0, S // 2), Leadership("s3", S // 2, 5 * S), Leadership("s4", 6 * S, None)]
+    removal = Span(f"{removed} removed", S, fault=process_facts(removed, "removed"))
+    [(_, text)] = fault_effects(RECORD, Timeline(faults=[removal], leaders=leaders), [])
+    assert expected in text
+    assert "s4" not in text
 
 
 def test_the_faults_of_earlier_tests_on_a_shared_cluster_are_left_out():
