@@ -9,8 +9,9 @@ from cutheal.outcomes.verdicts import Case, Observation
 
 _FOR_LINK = "check that the client uses the link's address, and no other that the server advertises"
 _FOR_CUT = (
-    "keep it active until the nodes have sent something across it. A client in the test's own process is cut "
-    "only inside cluster.host(NAME).enter()"
+    "while it is active, send a request that the nodes pass on, such as a write, or outlast their heartbeat "
+    "with cluster.run_for(). The test's own requests cross no cut, unless it has netns=True and sends them "
+    "inside cluster.host(NAME).enter()"
 )
 _FOR_DISK = "keep the node's files in node.data_dir, and make the node use them"
 

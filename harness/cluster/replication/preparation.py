@@ -102,7 +102,8 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
         else:
             _run(stage, scenario)
         # These may also be why the scenario is not applicable, and say how to change that.
-        parts.observations.add(Case.DETAIL, *(choice.declared.left_out if choice.declared else ()))
+        left_out = choice.declared.left_out if choice.declared else ()
+        parts.observations.add(Case.DETAIL, *(f"not tested: {text}" for text in left_out))
     return verdict.result
 
 
