@@ -12,6 +12,7 @@ from cutheal.harness.checkers.eventual.excuses import excuses_for
 from cutheal.harness.checkers.eventual.key_timeline import narrate
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.promises import DataLoss, Promises
+from cutheal.harness.faults.facts import process_facts
 from tests.checkers.histories import parse_history
 from tests.checkers.scripts import history_of
 
@@ -187,6 +188,14 @@ def test_the_story_of_a_new_key_begins_with_the_last_time_that_its_node_was_empt
     phrases = narrate(replace(history, losses=losses, wipes=losses), history.operations)
     assert phrases == ["s3 is killed", "s3 restarts empty", write]
     assert "s3 restarts" in narrate(replace(history, losses=losses), history.operations)
+
+
+def test_a_dead_node_that_is_removed_does_not_restart_in_a_story():
+    history = history_of("s1 write a; kill s3; end a")
+    (kill,) = history.faults
+    removal = replace(kill, since_ns=kill.until_ns, facts=process_facts("s3", "removed"))
+    phrases = narrate(replace(history, faults=[kill, removal]), history.operations)
+    assert phrases[1:] == ["s3 is killed", "s3 is removed"]
 
 
 def test_a_story_shows_that_a_change_was_pending_across_a_fault():

@@ -127,8 +127,16 @@ def _steps_of_fault(fault: FaultSpan, history: History) -> Iterator[Step]:
             overlaps = any(_is_active_cut(other, fault.until_ns) for other in history.faults)
             end = f"heal {start}" if overlaps or not fault.facts.cut else "heal"
     yield Step(fault.since_ns, start)
-    if fault.until_ns is not None and fault.until_ns > fault.since_ns:
+    if fault.until_ns is not None and fault.until_ns > fault.since_ns and not _stays_down(fault, history):
         yield Step(fault.until_ns, end)
+
+
+def _stays_down(fault: FaultSpan, history: History) -> bool:
+    """Return whether a node went from one state straight to another, as a dead one that is removed does."""
+    following = (other.facts for other in history.faults if other.since_ns == fault.until_ns)
+    return fault.facts.kind == FaultKind.PROCESS and any(
+        facts.kind == FaultKind.PROCESS and facts.nodes == fault.facts.nodes for facts in following
+    )
 
 
 def _is_active_cut(fault: FaultSpan, time_ns: int | None) -> bool:
