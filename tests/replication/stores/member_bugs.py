@@ -30,6 +30,23 @@ class IgnoresNewMembers(LastWriterWins):
         pass
 
 
+class SavesMembersOnlyInSnapshots(LastWriterWins):
+    """Saves its members at its first start and with every 20th change, and a restart trusts that list."""
+
+    def __init__(self, node):
+        super().__init__(node)
+        self.saved = self.directory / "members"
+        if not self.saved.exists():
+            self.saved.write_text(" ".join(self.links))
+        self.links = {peer: self.links[peer] for peer in self.saved.read_text().split() if peer in self.links}
+
+    def commit(self, record):
+        with self.lock:
+            super().commit(record)
+            if len(self.feed) % 20 == 0:
+                self.saved.write_text(" ".join(self.links))
+
+
 class TrustsFormerMembers(LastWriterWins):
     """Keeps asking a removed node, and copies the keys that only that node has."""
 

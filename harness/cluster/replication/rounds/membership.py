@@ -13,7 +13,9 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 def replace_follower(stage: Stage, _a: Node, _b: Node, c: Node) -> None:
     """Kill a follower for good and replace it, and in the next round the leader.
 
-    This finds a new node that misses keys, or their deletes.
+    A durable store restarts after the first replacement, before any write can lead to a snapshot.
+
+    This finds a new node that misses keys or their deletes, and members that only a snapshot saves.
     """
     _replace(stage, c, is_leader=False)
 
@@ -36,6 +38,8 @@ def _replace(stage: Stage, lost: Node, *, is_leader: bool) -> None:
         new = members.add(lost, may_overload=True)
         stage.course.moment = Event.REPLACED.of(lost, new)
         run.wait_agreed()
+        if not is_leader:
+            _restart_after_join(stage, new)
         stage.await_writers()
         run.play(new)
     run.wait_agreed()
@@ -62,10 +66,7 @@ def grow_and_shrink(stage: Stage, a: Node, b: Node, c: Node) -> None:
         stage.play_without_fault(stage.prepare_bulk(stage.backlog_keys // 2), a, first)
         run.wait_agreed()
         do_housekeeping(stage)
-        if stage.is_durable:
-            stage.restart(*stage.nodes)
-            stage.course.moment = Event.RESTARTED_AFTER_JOIN.of(first)
-            stage.settle()
+        _restart_after_join(stage, first)
         stage.await_writers()
         with run.writing():
             second = members.add(c, may_overload=True)
@@ -119,6 +120,14 @@ def removed_node_returns(stage: Stage, _a: Node, _b: Node, c: Node) -> None:
                 stage.await_writers()
         members.add(c, may_overload=True)
     run.wait_agreed()
+
+
+def _restart_after_join(stage: Stage, new: Node) -> None:
+    """Make all nodes read their members from disk, if the store keeps anything there."""
+    if stage.is_durable:
+        stage.restart(*stage.nodes)
+        stage.course.moment = Event.RESTARTED_AFTER_JOIN.of(new)
+        stage.settle()
 
 
 def _can_go(stage: Stage, leader: Node) -> bool:
