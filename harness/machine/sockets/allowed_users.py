@@ -18,7 +18,8 @@ LAUNCHER_MODULE = "cutheal.harness.machine.launcher.launcher"
 
 UID_MAX = 2**32 - 2
 
-_REFUSALS_FILE = "refused-users"
+_REFUSAL_PREFIX = "refused-user-"
+"""A refusal is the name of an empty file, so that a reader never meets half of one."""
 _UNIDENTIFIED = "unidentified"
 
 
@@ -44,10 +45,8 @@ class Admission(NamedTuple):
         if self.directory is None:
             return
         entry = _UNIDENTIFIED if user is None else str(user)
-        with suppress(OSError), (self.directory / _REFUSALS_FILE).open("a+", encoding="ascii") as file:
-            file.seek(0)
-            if entry not in file.read().split():
-                file.write(f"{entry}\n")
+        with suppress(OSError):
+            (self.directory / f"{_REFUSAL_PREFIX}{entry}").touch()
 
 
 def launchers_of(pytest_pid: int) -> list[int]:
@@ -57,13 +56,12 @@ def launchers_of(pytest_pid: int) -> list[int]:
 
 def take_refusals(directory: Path) -> list[Observation]:
     """Observe each user who was refused since the last call, by the processes that record in a directory."""
-    path = directory / _REFUSALS_FILE
-    try:
-        entries = path.read_text(encoding="ascii").split()
-    except FileNotFoundError:
-        return []
-    path.unlink(missing_ok=True)
-    return [Observation(Case.DETAIL, _describe_refusal(entry)) for entry in dict.fromkeys(entries)]
+    observations = []
+    for path in sorted(directory.glob(f"{_REFUSAL_PREFIX}*")):
+        path.unlink(missing_ok=True)
+        entry = path.name.removeprefix(_REFUSAL_PREFIX)
+        observations.append(Observation(Case.DETAIL, _describe_refusal(entry)))
+    return observations
 
 
 def parse_users(text: str) -> tuple[int, ...]:

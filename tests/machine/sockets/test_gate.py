@@ -200,3 +200,16 @@ def test_users_are_named_by_name_or_number():
     for bad in ("no-such-user", "-1", "4294967295"):
         with pytest.raises(ValueError, match=bad):
             parse_users(bad)
+
+
+def test_no_refusal_is_lost_to_a_reader_in_another_process(tmp_path):
+    users = range(STRANGER, STRANGER + 2000)
+    record = (
+        "from pathlib import Path; from cutheal.harness.machine.sockets.allowed_users import Admission; "
+        f"list(map(Admission(directory=Path({str(tmp_path)!r})).record_refusal, {users!r}))"
+    )
+    refusals = []
+    with subprocess.Popen([sys.executable, "-c", record]) as listener:
+        while listener.poll() is None:
+            refusals += take_refusals(tmp_path)
+    assert len(refusals + take_refusals(tmp_path)) == len(users)
