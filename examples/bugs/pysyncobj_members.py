@@ -49,4 +49,4 @@ STORE = ExternalProgram(
 
 @pytest.mark.cluster(program=STORE)
 def test_new_members_survive_a_restart(cluster):
-    cluster.check_replication("replace_node", http_route("/keys/{key}"))
+    cluster.check_replication("removed_node_returns", http_route("/keys/{key}"))

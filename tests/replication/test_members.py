@@ -74,7 +74,9 @@ def test_each_design_that_can_grow_passes_with_all_stories(cluster_factory, desi
         ("NewNodeCopiesNothing", "replace_node", "replaced by s4"),
         ("NewNodeIgnoresDeletes", "grow_and_shrink", "s4 had joined"),
         ("IgnoresNewMembers", "replace_node", "replaced by s4"),
-        pytest.param("SavesMembersOnlyInSnapshots", "replace_node", "s4 had joined", marks=pytest.mark.slow),
+        pytest.param(
+            "SavesMembersOnlyInSnapshots", "removed_node_returns", "s4 had joined", marks=pytest.mark.slow
+        ),
         ("TrustsFormerMembers", "removed_node_returns", "the removed s3 had returned"),
     ],
 )

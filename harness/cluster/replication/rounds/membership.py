@@ -13,9 +13,7 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 def replace_follower(stage: Stage, _a: Node, _b: Node, c: Node) -> None:
     """Kill a follower for good and replace it, and in the next round the leader.
 
-    A durable store restarts after the first replacement, before any write can lead to a snapshot.
-
-    This finds a new node that misses keys or their deletes, and members that only a snapshot saves.
+    This finds a new node that misses keys, or their deletes.
     """
     _replace(stage, c, is_leader=False)
 
@@ -38,8 +36,6 @@ def _replace(stage: Stage, lost: Node, *, is_leader: bool) -> None:
         new = members.add(lost, may_overload=True)
         stage.course.moment = Event.REPLACED.of(lost, new)
         run.wait_agreed()
-        if not is_leader:
-            _restart_after_join(stage, new)
         stage.await_writers()
         run.play(new)
     run.wait_agreed()
@@ -98,8 +94,10 @@ def removed_node_returns(stage: Stage, _a: Node, _b: Node, c: Node) -> None:
     2. Delete most keys, and rest.
     3. Heal the cut. `c` still runs with its old data. It may be refused or exit, but must change nothing.
     4. Stop it, and add another node in its place.
+    5. Restart all nodes if they are durable, before any write can lead to a snapshot.
 
-    This finds nodes that still take data or votes from a former member.
+    This finds nodes that still take data or votes from a former member, and members that only a snapshot
+    saves.
     """
     run, members = ScenarioRun(stage), stage.store.parts.members
     with stage.short_round(Event.CUT_OFF.of(c)):
@@ -118,7 +116,9 @@ def removed_node_returns(stage: Stage, _a: Node, _b: Node, c: Node) -> None:
                 stage.wait(1)
                 run.wait_agreed()
                 stage.await_writers()
-        members.add(c, may_overload=True)
+        new = members.add(c, may_overload=True)
+        run.wait_agreed()
+        _restart_after_join(stage, new)
     run.wait_agreed()
 
 
