@@ -6,6 +6,7 @@ import re
 import shlex
 import time
 from secrets import token_hex
+from typing import NamedTuple
 from urllib.parse import quote, quote_plus
 
 import pytest
@@ -126,6 +127,17 @@ def test_a_learned_secret_is_masked_in_every_spelling_and_at_every_offset(digits
     for text in (*spellings, repr(secret.encode()), repr(json.dumps(secret))):
         for offset in range(masking.GRAM_CHARS):
             assert marker not in masked(f"{' ' * offset}{text} was refused")
+
+
+class Call(NamedTuple):
+    url: str
+    tries: int
+
+
+def test_nested_data_is_masked_and_keeps_its_types():
+    shown = masking.masked_data({"calls": [Call("redis://:hunter2@db", 2), ("token=hunter2",)]})
+    assert shown == {"calls": [("redis://:***@db", 2), ("token=***",)]}
+    assert shown["calls"][0].tries == 2
 
 
 def test_the_remainders_of_a_shortened_secret_are_masked() -> None:

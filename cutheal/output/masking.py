@@ -297,6 +297,8 @@ def _map_strings(data: Any, change: Callable[[str], str]) -> Any:
         return change(data)
     if type(data) in (list, tuple):
         return type(data)([_map_strings(element, change) for element in data])
+    if isinstance(data, tuple) and hasattr(data, "_make"):  # a named tuple
+        return data._make(_map_strings(element, change) for element in data)
     if isinstance(data, dict):
         return {key: _map_strings(value, change) for key, value in data.items()}
     return data

@@ -16,8 +16,8 @@ from cutheal.output.masking import masked_data
 FORMAT = "cutheal load 1"
 DOCUMENT_MAX_MIB = 256
 
-_FIELDS_WITH_TEXT = ("examples", "problems", "faults")
-"""These quote errors and patterns, which may have secrets."""
+_UNMASKED_FIELDS = ("test", "histograms_us")
+"""A comparison pairs loads by their test, and an encoded histogram looks like a token."""
 
 _Latencies = TypedDict("_Latencies", {"p50": float, "p90": float, "p99": float, "p99.9": float, "max": float})
 COMPARED_LATENCIES = tuple(_Latencies.__annotations__)
@@ -60,8 +60,9 @@ def write_results(path: Path, results: Sequence[LoadResult], xdist_workers: int 
     path.parent.mkdir(parents=True, exist_ok=True)
     content = results_as_json(results)
     content["xdist_workers"] = xdist_workers
-    for load in content["loads"]:
-        load.update(masked_data({name: load[name] for name in _FIELDS_WITH_TEXT}))
+    content["loads"] = [
+        masked_data(load) | {name: load[name] for name in _UNMASKED_FIELDS} for load in content["loads"]
+    ]
     path.write_text(json.dumps(content, indent=1) + "\n", encoding="utf-8")
 
 

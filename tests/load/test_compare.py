@@ -181,6 +181,13 @@ def test_chart_files_of_different_tests_never_collide(test: str, other: str) -> 
     assert load_charts._file_name("tests/test_a.py::test_x") == "tests-test_a-py-test_x"
 
 
+def test_a_chart_has_no_secret_of_a_fault(tmp_path):
+    paths = render_charts(result(bands=(FaultBand("hold of password=hunter2", 0.2, 0.6),)), tmp_path)
+    over_time = next(path.read_text() for path in paths if path.suffix == ".svg")
+    assert "password=***" in over_time
+    assert "hunter2" not in over_time
+
+
 def test_charts_replace_only_earlier_charts(tmp_path):
     first, *others = render_charts(result(), tmp_path)
     first.write_text("mine")
