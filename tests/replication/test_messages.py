@@ -115,6 +115,19 @@ def test_the_summary_has_the_measured_duration_of_the_longest_fault(cluster):
     assert float(row.cells[-1].removesuffix(" s")) == pytest.approx(longest_s, abs=0.06)
 
 
+@on_store()
+def test_the_summary_counts_the_changes_of_a_round_that_fails(cluster):
+    def give_up(run):
+        run.play()
+        raise KeyError
+
+    with pytest.raises(KeyError):
+        cluster.check_replication(give_up, KEYS, stories=["update"], for_s=0.3)
+    (row,) = cluster.parts.result_rows
+    acknowledged, sent = map(int, row.cells[3].split(" of "))
+    assert acknowledged == sent > 0
+
+
 def failure_of(cluster, scenario, **arguments):
     with pytest.raises(AssertionError) as failure:
         cluster.check_replication(scenario, KEYS, **{"for_s": 0.5, "within_s": 2, **arguments})

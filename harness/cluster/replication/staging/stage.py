@@ -232,8 +232,8 @@ class Stage:
         4. Look whether a value has crossed a partition, count the changes, and end the fault.
         """
         player = self._player
-        with fault:
-            began, earlier_count = monotonic(), self.client.history.operation_count
+        with fault, self._counting_changes() as earlier_count:
+            began = monotonic()
             cuts = [cut for cut in self.cuts if cut.ended is None]
             player.begin_phase()
             yield
@@ -247,7 +247,6 @@ class Stage:
                 self.wait(REPLICATION_ATTEMPT)
             responsive = [node for node in self.nodes if node.name not in player.sender.health.unavailable]
             look_across_partition(self.check, cuts, earlier_count, responsive)
-            self._count_changes_since(earlier_count)
             self.course.moment = moment
         self.note_end_of_fault(moment, began)
         player.begin_phase()
@@ -255,13 +254,11 @@ class Stage:
     @contextmanager
     def short_round(self, moment: Moment) -> Iterator[None]:
         """Run a block that starts and ends its own faults. No probe is pending after it."""
-        self._round_start = self.client.history.operation_count
         self._player.begin_phase()
         self.course.moment = moment
-        with ClientThreads(self.client) as self._probe_threads:
+        with self._counting_changes() as self._round_start, ClientThreads(self.client) as self._probe_threads:
             yield
         self._probe_threads = None
-        self._count_changes_since(self._round_start)
 
     def note_end_of_fault(self, moment: Moment, began: float) -> None:
         """Give a moment the recorded duration of the fault that was active at `began` and has just ended.
@@ -282,11 +279,17 @@ class Stage:
         """See whether a node shows what was written beyond the cut with which a short round has begun."""
         look_across_partition(self.check, self.cuts, self._round_start, [reader])
 
-    def _count_changes_since(self, operation_count: int) -> None:
-        operations = self.client.history.operations_since(operation_count)
-        outcomes = [operation.outcome for operation in operations if operation.f != "read"]
-        self.verdict.result.sent += len(outcomes)
-        self.verdict.result.acknowledged += outcomes.count(Outcome.OK)
+    @contextmanager
+    def _counting_changes(self) -> Iterator[int]:
+        """Add a block's changes to the result, even if it fails. Yield the count of earlier operations."""
+        earlier_count = self.client.history.operation_count
+        try:
+            yield earlier_count
+        finally:
+            operations = self.client.history.operations_since(earlier_count)
+            outcomes = [operation.outcome for operation in operations if operation.f != "read"]
+            self.verdict.result.sent += len(outcomes)
+            self.verdict.result.acknowledged += outcomes.count(Outcome.OK)
 
     def wait(self, fraction: float) -> None:
         """Let the nodes run for a fraction of `for_s`."""
