@@ -37,12 +37,14 @@ class SuccessorWrites:
         nodes: The nodes that have clients.
         read_history: Returns the check's history so far.
         began: The CLOCK_MONOTONIC time at which the check began.
+        stopped: The time at which the test has stopped the clients, or else infinity.
     """
 
     cluster: ClusterParts
     nodes: Sequence[Node]
     read_history: Callable[[], History]
     began: float
+    stopped: float
 
     def wait(self, acknowledged: Callable[[], int]) -> None:
         """After a recent fault, wait for a write that leaves no `doubt`, as a count of writes grows.
@@ -75,7 +77,7 @@ class SuccessorWrites:
         if history.faults and not any(write.invoked_ns > history.faults[-1].since_ns for write in writes):
             self.cluster.leaders.look_again()  # An election may have gone unseen. Otherwise none matters.
         unrelated = self._unrelated_nodes()
-        changes = _changes(self.cluster, history, self.began)
+        changes = self._changes(history)
         last = max((change for change in changes if change.old not in unrelated), default=None)
         if last is None or any(
             write.invoked_ns > last.fault_ns and write.serving_node != last.old for write in writes
@@ -111,22 +113,30 @@ class SuccessorWrites:
         is_repaired = last_repair > last_event and not cluster.leaders.active_cuts()
         return last + (REJOIN_WITHIN_REAL_S if is_repaired else SUCCESSOR_WITHIN_REAL_S)
 
+    def _changes(self, history: History) -> Iterator[_LeaderChange]:
+        """Yield the changes of leader in this check, each dated by the last fault of the old leader.
 
-def _changes(cluster: ClusterParts, history: History, since: float) -> Iterator[_LeaderChange]:
-    """Yield the changes since a time. An election is dated by the last fault of the old leader."""
-    seen = [(failover.ended, failover.old, failover.new) for failover in cluster.features[Failovers].past]
+        A test that stops its clients and then hits a node asks only whether their writes survive, which the
+        final read shows. `fail_over()` lets the replicas catch up first, so it tests nothing without clients.
+        """
+        failovers = [(past.ended, past.old, past.new, inf) for past in self.cluster.features[Failovers].past]
+        elections = [(at, old, new, self.stopped) for at, old, new in _elections(self.cluster)]
+        faults = [(history.pace.real(fault.since_ns) / 1e9, fault) for fault in history.faults]
+        for at, old, new, until in failovers + elections:
+            causes = [
+                (since, fault.since_ns)
+                for since, fault in faults
+                if self.began <= since <= at and old in fault.facts.endpoints
+            ]
+            if causes and old != new:
+                since, since_ns = causes[-1]
+                if since <= until:
+                    yield _LeaderChange(since_ns, old, new)
+
+
+def _elections(cluster: ClusterParts) -> Iterator[tuple[float, str, str]]:
+    """Yield when a node was seen to lead a group or a key, the node that was seen before, and that node."""
     leaders: dict[object, str] = {}
-    # A sighting says which node was seen to lead a group or a key. The first one of each is no change.
     for at, leader, group, key in cluster.leaders.sightings:
-        seen.append((at, leaders.get((group, key), leader), leader))
+        yield at, leaders.get((group, key), leader), leader
         leaders[group, key] = leader
-    since_ns = history.pace.on_nodes(round(since * 1e9))
-    for at, old, new in seen:
-        at_ns = history.pace.on_nodes(round(at * 1e9))
-        faults = [
-            fault
-            for fault in history.faults
-            if since_ns <= fault.since_ns <= at_ns and old in fault.facts.endpoints
-        ]
-        if faults and old != new:
-            yield _LeaderChange(faults[-1].since_ns, old, new)
