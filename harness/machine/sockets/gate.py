@@ -24,7 +24,7 @@ from cutheal.harness.machine.sockets.allowed_users import (
     subordinate_ids,
     user_of_process,
 )
-from cutheal.harness.machine.sockets.socket_state import has_ended_without_data
+from cutheal.harness.machine.sockets.socket_state import has_ended_without_data, original_destination
 from cutheal.harness.machine.sockets.sockets import SocketAddress, SocketTable, listening_addresses
 
 ROOT = 0
@@ -63,6 +63,8 @@ class Gate:
         if self._table is None:
             return True
         owner = self._table.owner(peer, listener)
+        if owner is None and (dialed := original_destination(client)):
+            owner = self._table.owner(peer, dialed)  # Behind NAT, the client's socket has that address.
         if owner and (owner.inode or _is_known_when_closed(owner, self._table)):
             return owner.user in self._allowed or self._allows(owner)
         if has_ended_without_data(client) or (owner and leads_to and not self._is_closed_port(leads_to)):

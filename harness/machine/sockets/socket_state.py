@@ -20,6 +20,9 @@ TCP_FIN_WAIT1, TCP_CLOSE, TCP_CLOSE_WAIT, TCP_LAST_ACK, TCP_LISTEN, TCP_CLOSING 
 _TCP_INFO = struct.Struct("=120xQQII")
 _OPTION_TCP_INFO, _OPTION_TCP_QUICKACK = 11, 12
 
+_OPTION_ORIGINAL_DST = 80
+_SOCKADDR_IN = struct.Struct("!2xH4s8x")
+
 _OPTION_TCP_CONNECTION_INFO = 0x106
 _TCP_CONNECTION_INFO = struct.Struct("=88xQ")
 """The field `tcpi_rxbytes` of macOS's `struct tcp_connection_info`."""
@@ -85,6 +88,17 @@ def has_ended_without_data(sock: socket.socket) -> bool:
     tcp_info = sock.getsockopt(socket.IPPROTO_TCP, _OPTION_TCP_INFO, _TCP_INFO.size)
     state, received = tcp_info[0], TcpCounters.parse(tcp_info).bytes_received
     return (state, received) in ((TCP_CLOSE_WAIT, 1), (TCP_CLOSE, 0))  # A FIN counts like a byte.
+
+
+def original_destination(sock: socket.socket) -> tuple[str, int] | None:
+    """Return where the client of an accepted IPv4 socket has connected to, before any NAT rule of Linux."""
+    try:
+        port, ip = _SOCKADDR_IN.unpack(
+            sock.getsockopt(socket.SOL_IP, _OPTION_ORIGINAL_DST, _SOCKADDR_IN.size)
+        )
+    except OSError:  # The kernel does not track connections.
+        return None
+    return socket.inet_ntoa(ip), port
 
 
 def acknowledge_now(sock: socket.socket) -> None:

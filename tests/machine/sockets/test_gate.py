@@ -4,6 +4,7 @@ import os
 import socket
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
@@ -87,6 +88,27 @@ def test_only_allowed_users_get_in(stack, tmp_path, monkeypatch, form, user, is_
     if not is_allowed:
         with pytest.raises(ConnectionResetError):
             client.recv(1)
+
+
+@needs_root
+@pytest.mark.parametrize(("user", "is_allowed"), USERS)
+def test_a_client_behind_nat_is_identified(stack, user, is_allowed):
+    def connect_in_own_namespace():
+        try:
+            os.unshare(os.CLONE_NEWNET)  # This moves only the thread, and the commands that it starts.
+            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+            chain = "add table t; add chain t c { type nat hook output priority -100; }"
+            subprocess.run(["nft", "--", chain], check=True)
+        except (OSError, subprocess.CalledProcessError) as error:
+            pytest.skip(f"no NAT rules in a network namespace: {error}")
+        server = Server(stack)
+        rule = "add rule t c tcp dport 80 dnat to {}:{}".format(*server.address)
+        subprocess.run(["nft", rule], check=True)
+        stack.enter_context(socket_of(user)).connect(("127.0.0.99", 80))
+        return server.admits()
+
+    with ThreadPoolExecutor(1) as thread:
+        assert thread.submit(connect_in_own_namespace).result() is is_allowed
 
 
 @pytest.mark.parametrize(("user", "is_allowed"), USERS)
