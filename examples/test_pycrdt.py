@@ -21,6 +21,7 @@ from cutheal import SCENARIOS, ExternalProgram, Wsgi, http_route
 flask = pytest.importorskip("flask")
 
 OLD_PYCRDT = os.environ.get("OLD_PYCRDT", "")
+TIMEOUT_S = 10  # A restarted node sends its whole outbox in one request, which can have tens of megabytes.
 
 
 class Replica:
@@ -66,10 +67,10 @@ class Replica:
         while not threading.Event().wait(0.05):
             with suppress(requests.RequestException):
                 if sent is None:
-                    self.store("own", requests.get(url, timeout=1).json())
+                    self.store("own", requests.get(url, timeout=TIMEOUT_S).json())
                     sent = 0
                 if batch := self.outbox[sent:]:
-                    requests.post(url, json=batch, timeout=1).raise_for_status()
+                    requests.post(url, json=batch, timeout=TIMEOUT_S).raise_for_status()
                     sent += len(batch)
 
 
