@@ -90,25 +90,41 @@ def test_only_allowed_users_get_in(stack, tmp_path, monkeypatch, form, user, is_
             client.recv(1)
 
 
-@needs_root
-@pytest.mark.parametrize(("user", "is_allowed"), USERS)
-def test_a_client_behind_nat_is_identified(stack, user, is_allowed):
+def is_admitted_behind_nat(stack, user, *, source=None):
+    """Connect through rules that change the destination, and optionally the source address."""
+
     def connect_in_own_namespace():
         try:
             os.unshare(os.CLONE_NEWNET)  # This moves only the thread, and the commands that it starts.
             subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-            chain = "add table t; add chain t c { type nat hook output priority -100; }"
-            subprocess.run(["nft", "--", chain], check=True)
+            subprocess.run(["nft", "add table t"], check=True)
+            for hook in ("output", "postrouting"):
+                subprocess.run(
+                    ["nft", f"add chain t {hook} {{ type nat hook {hook} priority 0; }}"], check=True
+                )
         except (OSError, subprocess.CalledProcessError) as error:
             pytest.skip(f"no NAT rules in a network namespace: {error}")
         server = Server(stack)
-        rule = "add rule t c tcp dport 80 dnat to {}:{}".format(*server.address)
+        rule = "add rule t output tcp dport 80 dnat to {}:{}".format(*server.address)
         subprocess.run(["nft", rule], check=True)
+        if source:
+            subprocess.run(["nft", f"add rule t postrouting snat to {source}"], check=True)
         stack.enter_context(socket_of(user)).connect(("127.0.0.99", 80))
         return server.admits()
 
     with ThreadPoolExecutor(1) as thread:
-        assert thread.submit(connect_in_own_namespace).result() is is_allowed
+        return thread.submit(connect_in_own_namespace).result()
+
+
+@needs_root
+@pytest.mark.parametrize(("user", "is_allowed"), USERS)
+def test_a_client_behind_nat_is_identified(stack, user, is_allowed):
+    assert is_admitted_behind_nat(stack, user) is is_allowed
+
+
+@needs_root
+def test_a_client_whose_source_address_is_changed_is_refused(stack):
+    assert not is_admitted_behind_nat(stack, ME, source="127.0.0.77")
 
 
 @pytest.mark.parametrize(("user", "is_allowed"), USERS)
