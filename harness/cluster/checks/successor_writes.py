@@ -123,12 +123,14 @@ class SuccessorWrites:
         elections = [(at, old, new, self.stopped) for at, old, new in _elections(self.cluster)]
         faults = [(history.pace.real(fault.since_ns) / 1e9, fault) for fault in history.faults]
         for at, old, new, until in failovers + elections:
+            if old == new:
+                continue
             causes = [
                 (since, fault.since_ns)
                 for since, fault in faults
                 if self.began <= since <= at and old in fault.facts.endpoints
             ]
-            if causes and old != new:
+            if causes:
                 since, since_ns = causes[-1]
                 if since <= until:
                     yield _LeaderChange(since_ns, old, new)
