@@ -60,9 +60,8 @@ def write_results(path: Path, results: Sequence[LoadResult], xdist_workers: int 
     path.parent.mkdir(parents=True, exist_ok=True)
     content = results_as_json(results)
     content["xdist_workers"] = xdist_workers
-    content["loads"] = [
-        masked_data(load) | {name: load[name] for name in _UNMASKED_FIELDS} for load in content["loads"]
-    ]
+    for load in content["loads"]:
+        load |= masked_data({name: value for name, value in load.items() if name not in _UNMASKED_FIELDS})
     path.write_text(json.dumps(content, indent=1) + "\n", encoding="utf-8")
 
 
