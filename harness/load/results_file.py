@@ -61,7 +61,7 @@ def write_results(path: Path, results: Sequence[LoadResult], xdist_workers: int 
     content = results_as_json(results)
     content["xdist_workers"] = xdist_workers
     for load in content["loads"]:
-        load |= masked_data({name: value for name, value in load.items() if name not in _UNMASKED_FIELDS})
+        load.update(masked_data({name: load[name] for name in load.keys() - _UNMASKED_FIELDS}))
     path.write_text(json.dumps(content, indent=1) + "\n", encoding="utf-8")
 
 
