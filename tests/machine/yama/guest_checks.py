@@ -8,6 +8,8 @@ import os
 import subprocess
 import sys
 import time
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 from pathlib import Path
 
 import pytest
@@ -88,7 +90,9 @@ def test_dilated_nodes_stay_protected_from_unrelated_processes(cluster_factory):
 
 def doctor_findings():
     """Return the findings that depend on ptrace."""
-    findings = [*tools.check_namespace_features()]
+    # The checks fork, which is safe only in a process without threads, such as the command's own.
+    with ProcessPoolExecutor(1, get_context("spawn")) as process:
+        findings = process.submit(tools.check_namespace_features).result()
     if KERNEL_VARIABLE in os.environ:
         findings.append(tools.check_deterministic_kernel())
     return [finding for finding in findings if finding.name not in ("network namespaces", "disks")]
