@@ -49,6 +49,11 @@ REJECTION = (
     r"|(?<=initdb: )(unrecognized option|error: .*(locale|encoding|ICU)).*"
 )
 
+HOLE_IN_LOG = (
+    "After a failed sync, PostgreSQL recovers from log that is only in the page cache, so the next reboot "
+    'leaves a hole. A standby that stops there repeats "invalid record length", and needs a new base backup.'
+)
+
 OWN_RULES = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 0; "
 """Precedes cutheal's statements. The settings may make transactions serializable, which a standby refuses."""
 
@@ -241,7 +246,7 @@ class PostgresServer(WithConfigFile, WithAccount):
         return None
 
     def _known_losses(self) -> dict[str, str]:
-        losses = {}
+        losses = {"failed_sync": HOLE_IN_LOG}
         level = self._parameters.get("synchronous_commit")
         if is_off(level):
             losses["restart"] = (

@@ -9,7 +9,7 @@ from cutheal.harness.programs.protocol import ProgramError
 from cutheal.output.excerpt import join_words
 
 FUNCTIONS = ("write", "delete", "read")
-LOSS_EVENTS = ("failover", "restart", "wipe", "power_loss", "partition", "backlog")
+LOSS_EVENTS = ("failover", "restart", "wipe", "power_loss", "partition", "backlog", "failed_sync")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,9 +27,9 @@ class ReplicatedStore:
         conflicts: As in `check_replication`. It applies only to these functions.
         durable: Whether a node keeps its data when it is killed.
         ruled_out: For each scenario that the system's design does not allow, the reason.
-        known_losses: For "failover", "restart", "wipe", "power_loss", "partition" or "backlog", how the
-            design loses changes or a replica in that event, and what prevents it. A check that finds a loss
-            after the event still fails, and says this.
+        known_losses: For "failover", "restart", "wipe", "power_loss", "partition", "backlog" or
+            "failed_sync", how the design loses changes or a replica in that event, and what prevents it. A
+            check that finds a loss after the event still fails, and says this.
         crash_problem: Given the nodes just after their start from a crash point, it returns why they need an
             operator by design, or None. Such a point is skipped and counted.
         housekeeping: Given a node, it does at once what the server does after some time anyway, such as a

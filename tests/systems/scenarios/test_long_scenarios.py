@@ -1,10 +1,15 @@
 """Long faults and large backlogs fail a ready-made system with an unsafe setting, and pass the safe one."""
 
+import re
+from runpy import run_path
+
 import pymongo
 import pytest
 
-from cutheal import LONG_SCENARIOS, NodeDied
+from cutheal import LONG_SCENARIOS, ConditionNotMet, NodeDied
 from cutheal.systems import Etcd, Galera, MongoReplicaSet, MySQL, Postgres
+from cutheal.systems.postgres_server import HOLE_IN_LOG
+from tests.pages import ROOT
 from tests.systems.contract import require
 from tests.systems.scenarios.test_replication import STORES, SYNCHRONOUS, findings_of, words_of
 
@@ -13,6 +18,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 SEMISYNCHRONOUS_FOR_10_S = {"rpl_semi_sync_master_enabled": True, "rpl_semi_sync_slave_enabled": True}
 
 LOSE_WRITES_IN_A_FAILOVER = ("redis", "sentinel", "redis_cluster")
+
+STOPS_AT_A_HOLE = r"pg\d logged \d+ times: .* invalid record length"
 
 
 @pytest.mark.parametrize(
@@ -79,8 +86,31 @@ def test_a_store_with_the_advised_settings_keeps_its_promises(cluster_factory, s
 
 
 @pytest.mark.needs_linux
-@pytest.mark.parametrize("store", ["etcd", "postgres", "mongodb", "galera", "patroni"])
+@pytest.mark.parametrize("store", ["etcd", "mongodb", "galera"])
 def test_a_store_with_the_advised_settings_survives_brief_faults(cluster_factory, store):
     cluster = cluster_factory(program=require(STORES[store]), disk=True)
     result = cluster.check_replication("brief_faults")
     assert result.verdict == "passed"
+
+
+@pytest.mark.needs_linux
+@pytest.mark.timeout(2400)
+@pytest.mark.parametrize("store", ["postgres", "patroni"])
+def test_brief_faults_find_only_the_hole_in_the_log_of_postgres(cluster_factory, store):
+    """The hole does no harm if a failover follows the failed sync, as it usually does under Patroni."""
+    cluster = cluster_factory(program=require(STORES[store]), disk=True)
+    try:
+        verdict, failure = cluster.check_replication("brief_faults").verdict, ""
+    except ConditionNotMet as error:
+        verdict, failure = "failed", str(error)
+    if verdict != "passed":
+        assert re.search(STOPS_AT_A_HOLE, failure)
+        assert HOLE_IN_LOG in " ".join(failure.split())
+
+
+@pytest.mark.needs_linux
+def test_a_standby_of_postgres_stops_at_the_hole_that_a_failed_sync_has_left(cluster_factory):
+    example = run_path(str(ROOT / "examples" / "bugs" / "postgresql_log_hole.py"))
+    cluster = cluster_factory(program=require(example["POSTGRES"]), disk=True)
+    with pytest.raises(ConditionNotMet, match=STOPS_AT_A_HOLE):
+        example["test_a_standby_outlasts_a_failed_sync_of_its_primary"](cluster)

@@ -34,6 +34,8 @@ _LOSS_EVENTS = {
     Event.CUT_OFF: ("partition",),
     Event.SPLIT_EVENLY: ("partition",),
     Event.FAR_BEHIND: ("backlog",),
+    Event.SYNC_FAILED: ("failed_sync",),
+    Event.RESTARTED_AFTER_REST: ("failed_sync",),
 }
 """After these events, the entries of a system's `known_losses` explain any failure, and not only a loss."""
 
