@@ -294,10 +294,10 @@ class Minimizer:
         function_source = to_source(function)
         docstring = render_docstring(self._description(), function_source, self._case.time_scale)
         defined = [] if schedule is None else [SCHEDULE_VARIABLE]
-        header = render_imports(function, module, self._location.module, defined)
+        header = [docstring, render_imports(function, module, self._location.module, defined)]
         if schedule is not None:
-            header += f"\n\nfrom cutheal import Schedule\n\n{SCHEDULE_VARIABLE} = {render_schedule(schedule)}"
-        return f"{docstring}\n\n{header}\n\n\n{function_source}\n"
+            header += ["from cutheal import Schedule", f"{SCHEDULE_VARIABLE} = {render_schedule(schedule)}"]
+        return "\n\n".join(filter(None, header)) + f"\n\n\n{function_source}\n"
 
     def _description(self) -> str:
         origin = f"Minimized from {Path(self._location.file).name}::{self._function_name}"
