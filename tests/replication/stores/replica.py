@@ -93,9 +93,12 @@ class Replica:
         threading.Event().wait(SYNC_INTERVAL_S)
 
     def call(self, peer, method, **arguments):
+        body = json.dumps(arguments).encode()
+        # The timeout covers the sending of the whole request, so a large one needs more on a busy machine.
+        timeout_s = CALL_TIMEOUT_S * (1 + len(body) // BATCH_CHARS)
         try:
-            with closing(HTTPConnection(self.links[peer], timeout=CALL_TIMEOUT_S)) as connection:
-                connection.request("POST", f"/{method}", json.dumps(arguments).encode())
+            with closing(HTTPConnection(self.links[peer], timeout=timeout_s)) as connection:
+                connection.request("POST", f"/{method}", body)
                 response = connection.getresponse()
                 result = json.loads(response.read())
         except (OSError, HTTPException, ValueError) as error:
