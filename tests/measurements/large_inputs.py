@@ -1,4 +1,4 @@
-"""Times waits, nodecore and bundles on large inputs. Each line has a CPU time beside its baseline.
+"""Times waits, nodecore, bundles and loads on large inputs. Each line has a CPU time beside its baseline.
 
 pytest tests/measurements/large_inputs.py -qs
 """
@@ -20,6 +20,8 @@ from cutheal.harness.cli.commands.bench.node_usage import cpu_s
 from cutheal.harness.cli.commands.bench.registry_load import PORT, register_request, send_all
 
 KEYS = 100_000
+CALLS = 50_000
+RAFT_ENTRIES = 10_000
 INSTANCES = int(os.environ.get("INSTANCES", "2000"))
 LOG_LINE = b"2027-01-05 10:00:00.123 WARN [raft] s1 cannot reach s2, and tries again at once\n"
 
@@ -99,11 +101,11 @@ def test_raft(cluster):
         return cpu_s(follower.pid)
 
     on_leader = partial(cpu_s, leader.pid)
-    few_s = cpu_s_of(partial(register, range(1, INSTANCES // 10)), on_leader)
+    few_s = cpu_s_of(partial(register, range(1, RAFT_ENTRIES // 10)), on_leader)
     short_restart_s = restart_s()
-    many_s = few_s + cpu_s_of(partial(register, range(INSTANCES // 10, INSTANCES)), on_leader)
-    show(f"registering {INSTANCES:,} persistent instances", many_s, "a tenth", few_s)
-    show(f"a restart after {INSTANCES:,} entries", restart_s(), "after a tenth", short_restart_s)
+    many_s = few_s + cpu_s_of(partial(register, range(RAFT_ENTRIES // 10, RAFT_ENTRIES)), on_leader)
+    show(f"registering {RAFT_ENTRIES:,} persistent instances", many_s, "a tenth", few_s)
+    show(f"a restart after {RAFT_ENTRIES:,} entries", restart_s(), "after a tenth", short_restart_s)
 
 
 def test_endless_log(tmp_path):
@@ -117,3 +119,14 @@ def test_endless_log(tmp_path):
 
     show("adding a log of 850 MB to a bundle", copy(850), "85 MB", copy(85))
     shutil.rmtree(tmp_path)
+
+
+@pytest.mark.cluster(nodes=1)
+@pytest.mark.load(clients=4)
+def test_load(cluster, load):
+    def run(calls):
+        with load.run(lambda client: client.api.members()) as running:
+            running.wait_done(calls, within_s=10_000)
+
+    few_s = median(cpu_s_of(partial(run, CALLS // 10)) for _ in range(3))
+    show(f"a load of {CALLS:,} requests", cpu_s_of(partial(run, CALLS)), "a tenth", few_s)
