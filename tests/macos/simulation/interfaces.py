@@ -57,6 +57,7 @@ def _remove_names(names_by_module):
         importlib.reload(module)
     sys.modules["uvloop"] = None  # It uses sockets from C, where no rule reaches it.
     sys.modules["trio"] = None  # It needs a real kqueue.
+    sys.modules["truststore"] = None  # It loads the frameworks of macOS.
 
 
 def _remove_files_and_functions():
