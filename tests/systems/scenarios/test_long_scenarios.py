@@ -97,7 +97,7 @@ def test_a_store_with_the_advised_settings_survives_brief_faults(cluster_factory
 @pytest.mark.timeout(2400)
 @pytest.mark.parametrize("store", ["postgres", "patroni"])
 def test_brief_faults_find_only_the_hole_in_the_log_of_postgres(cluster_factory, store):
-    """The hole does no harm if a failover follows the failed sync, as it usually does under Patroni."""
+    """A run can pass, because the hole shows only if a standby fetches it and then restarts."""
     cluster = cluster_factory(program=require(STORES[store]), disk=True)
     try:
         verdict, failure = cluster.check_replication("brief_faults").verdict, ""
