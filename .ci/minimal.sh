@@ -10,7 +10,7 @@ step_minimal() {
     mapfile -t test_paths < <(
         grep -rlE "\"($names)\"" tests --include='test_*.py' --include=conftest.py --exclude-dir={examples,systems,drills} |
             sed 's:/conftest.py$::'
-        grep -lwE "${names/|node|/|}" examples/*.py # In most examples, that word is no program.
+        grep -lwFf <(tr '|' '\n' <<<"$names" | grep -vx node) examples/*.py # There, "node" is mostly no program.
     )
     test_paths+=(tests/interactive tests/programs/containers tests/sweep/test_sweep_settings.py tests/sweep/rules/test_memcached.py)
     # PATH gets only the programs that every Debian system has, plus Go and git.
