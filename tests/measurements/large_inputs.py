@@ -9,7 +9,7 @@ import shutil
 from functools import partial
 from itertools import count
 from statistics import median
-from time import monotonic, process_time
+from time import process_time
 
 import pytest
 
@@ -18,24 +18,13 @@ from cutheal.files.bundle_files import create_bundle
 from cutheal.fixtures.reporting.bundles import Bundle
 from cutheal.harness.cli.commands.bench.node_usage import cpu_s
 from cutheal.harness.cli.commands.bench.registry_load import PORT, register_request, send_all
+from tests.measurements.timing import show_ratio, time_s
 
 KEYS = 100_000
 CALLS = 50_000
 RAFT_ENTRIES = 10_000
 INSTANCES = int(os.environ.get("INSTANCES", "2000"))
 LOG_LINE = b"2027-01-05 10:00:00.123 WARN [raft] s1 cannot reach s2, and tries again at once\n"
-
-
-def show(what, measured_s, baseline, baseline_s):
-    print(
-        f"\n{what}: {measured_s:.3f} s; {baseline}: {baseline_s:.3f} s; ratio {measured_s / baseline_s:.2f}"
-    )
-
-
-def cpu_s_of(action, clock=process_time):
-    began_s = clock()
-    action()
-    return clock() - began_s
 
 
 def make_store(node):
@@ -59,14 +48,18 @@ def test_wait_converged(cluster):
         first, second, third = (node.api.get("/").json() for node in cluster.nodes)
         assert first == second == third
 
-    pairs = [(cpu_s_of(partial(cluster.wait_converged, within_s=60)), cpu_s_of(compare)) for _ in range(5)]
+    def wait_in_vain():
+        with pytest.raises(ConditionNotMet):
+            cluster.wait_converged(within_s=1)
+
+    wait = partial(cluster.wait_converged, within_s=60)
+    pairs = [(time_s(wait, process_time), time_s(compare, process_time)) for _ in range(5)]
     waited_s, compared_s = map(median, zip(*pairs, strict=True))
-    show(f"wait_converged() on {KEYS:,} equal keys", waited_s, "fetching and comparing them", compared_s)
+    show_ratio(
+        f"wait_converged() on {KEYS:,} equal keys", waited_s, "fetching and comparing them", compared_s
+    )
     cluster["s1"].api.post("/")
-    began = monotonic()
-    with pytest.raises(ConditionNotMet):
-        cluster.wait_converged(within_s=1)
-    show("wall-clock time of a failed wait", monotonic() - began, "its within_s", 1)
+    show_ratio("wall-clock time of a failed wait", time_s(wait_in_vain), "its within_s", 1)
 
 
 @pytest.mark.cluster(time_scale=1)
@@ -76,10 +69,10 @@ def test_ephemeral_registrations(cluster):
     def fill(instances):
         service = cluster.service_owned_by(node, prefix=f"Run{next(runs)}-")
         requests = [register_request(service, number) for number in range(instances)]
-        return cpu_s_of(lambda: send_all(node.address, requests, 1), partial(cpu_s, node.pid))
+        return time_s(lambda: send_all(node.address, requests, 1), partial(cpu_s, node.pid))
 
     few_s = median(fill(INSTANCES // 10) for _ in range(3))
-    show(f"registering {INSTANCES:,} instances of one service", fill(INSTANCES), "a tenth", few_s)
+    show_ratio(f"registering {INSTANCES:,} instances of one service", fill(INSTANCES), "a tenth", few_s)
 
 
 @pytest.mark.cluster(cp=True, time_scale=0.5)
@@ -101,11 +94,11 @@ def test_raft(cluster):
         return cpu_s(follower.pid)
 
     on_leader = partial(cpu_s, leader.pid)
-    few_s = cpu_s_of(partial(register, range(1, RAFT_ENTRIES // 10)), on_leader)
+    few_s = time_s(partial(register, range(1, RAFT_ENTRIES // 10)), on_leader)
     short_restart_s = restart_s()
-    many_s = few_s + cpu_s_of(partial(register, range(RAFT_ENTRIES // 10, RAFT_ENTRIES)), on_leader)
-    show(f"registering {RAFT_ENTRIES:,} persistent instances", many_s, "a tenth", few_s)
-    show(f"a restart after {RAFT_ENTRIES:,} entries", restart_s(), "after a tenth", short_restart_s)
+    many_s = few_s + time_s(partial(register, range(RAFT_ENTRIES // 10, RAFT_ENTRIES)), on_leader)
+    show_ratio(f"registering {RAFT_ENTRIES:,} persistent instances", many_s, "a tenth", few_s)
+    show_ratio(f"a restart after {RAFT_ENTRIES:,} entries", restart_s(), "after a tenth", short_restart_s)
 
 
 def test_endless_log(tmp_path):
@@ -113,11 +106,11 @@ def test_endless_log(tmp_path):
         log, bundle = tmp_path / "s1.log", Bundle(directory=create_bundle(tmp_path / "bundle"))
         with log.open("wb") as file:
             file.writelines([LOG_LINE * (10**6 // len(LOG_LINE))] * megabytes)
-        copied_s = cpu_s_of(partial(bundle.add_log, "s1", log))
+        copied_s = time_s(partial(bundle.add_log, "s1", log), process_time)
         print(f"\n{megabytes} MB of a log become {(bundle.directory / 's1.log').stat().st_size / 1e6:.0f} MB")
         return copied_s
 
-    show("adding a log of 850 MB to a bundle", copy(850), "85 MB", copy(85))
+    show_ratio("adding a log of 850 MB to a bundle", copy(850), "85 MB", copy(85))
     shutil.rmtree(tmp_path)
 
 
@@ -128,5 +121,5 @@ def test_load(cluster, load):
         with load.run(lambda client: client.api.members()) as running:
             running.wait_done(calls, within_s=10_000)
 
-    few_s = median(cpu_s_of(partial(run, CALLS // 10)) for _ in range(3))
-    show(f"a load of {CALLS:,} requests", cpu_s_of(partial(run, CALLS)), "a tenth", few_s)
+    few_s = median(time_s(partial(run, CALLS // 10), process_time) for _ in range(3))
+    show_ratio(f"a load of {CALLS:,} requests", time_s(partial(run, CALLS), process_time), "a tenth", few_s)

@@ -7,11 +7,10 @@ import json
 import subprocess
 import sys
 from pathlib import Path
-from time import monotonic
 
 import pytest
 
-from tests.measurements.large_inputs import show
+from tests.measurements.timing import show_ratio, time_s
 
 PROGRAMS = Path(sys.executable).parent
 SUBJECT = """
@@ -33,10 +32,10 @@ def write_subject(directory, *, faults, for_s):
 
 def timed(directory, *words):
     """Return the wall-clock time of a command, and its result."""
-    began = monotonic()
-    command = [PROGRAMS / "cutheal", *words, "--json"]
-    done = subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, check=True)
-    return monotonic() - began, json.loads(done.stdout)
+    command, output = [PROGRAMS / "cutheal", *words, "--json"], directory / "result.json"
+    with output.open("w") as file:
+        elapsed_s = time_s(lambda: subprocess.run(command, cwd=directory, stdout=file, check=True))
+    return elapsed_s, json.loads(output.read_text())
 
 
 def test_explore(tmp_path):
@@ -46,7 +45,9 @@ def test_explore(tmp_path):
         elapsed_s, result = timed(directory, "explore", TEST, f"--budget={budget_s}s")
         return elapsed_s / result["schedules"]
 
-    show("one schedule in a search of 150 s", cost_of_a_run_s(150), "in one of 15 s", cost_of_a_run_s(15))
+    show_ratio(
+        "one schedule in a search of 150 s", cost_of_a_run_s(150), "in one of 15 s", cost_of_a_run_s(15)
+    )
 
 
 def test_minimize(tmp_path):
@@ -62,4 +63,6 @@ def test_minimize(tmp_path):
         assert [minimized.count(call) for call in (".kill(", ".pause(", ".partition(")] == [1, 0, 0]
         return elapsed_s
 
-    show("minimizing a schedule of 300 s", time_to_minimize_s(300), "one of 30 s", time_to_minimize_s(30))
+    show_ratio(
+        "minimizing a schedule of 300 s", time_to_minimize_s(300), "one of 30 s", time_to_minimize_s(30)
+    )
