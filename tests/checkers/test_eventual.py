@@ -159,6 +159,8 @@ def test_the_delete_of_a_missing_key_is_named_if_it_explains_a_finding(remedy, c
     [
         (True, "s1 write a; s1 write! b; end b"),
         (True, "s1 write a; s1 delete!; end -"),
+        (True, "s1 write a; all a; s1 delete!; end a a -"),
+        (False, "s1 write a; s2 read a; s2 delete!; end a a -"),
         (False, "s1 write a; s1 delete!; s1 write b; end -"),
         (False, "s1 write a; s1 write! b; end -"),
     ],

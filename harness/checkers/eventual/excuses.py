@@ -110,12 +110,21 @@ def _misleading_refusals(subhistory: Subhistory, circumstances: Circumstances) -
             continue
         if change.f == "delete" and successful(changes[changes.index(change) :], "write"):
             continue  # A value can vanish in many ways, and a later write would have restored it.
+        if change.f == "delete" and not _has_vanished(subhistory):
+            continue  # A node that never got the value lacks it without any delete.
         response = excerpt(" ".join(change.error.split()), _RESPONSE_CHARS_MAX) or "no reason"
         yield (
             f"The {change.f} of {abbreviate(change.key)} counts as refused ({response}), and yet it seems to "
             "have taken effect. If a request can still take effect, its outcome is unknown. Respond to it "
             "with a 5xx status, or let your function raise Indeterminate."
         )
+
+
+def _has_vanished(subhistory: Subhistory) -> bool:
+    """Return whether a node that has taken or shown a value has none in the end."""
+    holders = {write.node for write in successful(subhistory, "write")}
+    holders.update(read.node for read in successful(subhistory, "read") if read.result is not None)
+    return any(read.result is None and node in holders for node, read in final_reads(subhistory).items())
 
 
 def _with_unknown_outcome(subhistory: Subhistory, change: Operation) -> Subhistory:
