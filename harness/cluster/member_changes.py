@@ -10,6 +10,7 @@ from functools import partial
 from typing import Protocol
 
 from cutheal.harness.cluster.deployment import START_WITHIN_S, Deployment
+from cutheal.harness.cluster.draining import drained
 from cutheal.harness.cluster.faults import ClusterFaults
 from cutheal.harness.cluster.member_procedures import MemberProcedures
 from cutheal.harness.cluster.nodes.node import Node
@@ -165,7 +166,8 @@ class MemberChanges:
             with node.lifecycle.crashes.expected():  # A server may exit as soon as it has been removed.
                 self._procedures.leave(node, stop=partial(_stop, node))
                 node.lifecycle.crashes.excuse_current_process()
-        self._withdraw(node)
+        with drained(node, self._deployment, self._waits):
+            self._withdraw(node)
         self._deployment.retire(node)
         self._await_formed(node)
 

@@ -140,6 +140,11 @@ class Nodecore:
         """Read a node's `/metrics` page."""
         return str(node.api.metrics())
 
+    def set_draining(self, node: Observed, *, enabled: bool) -> None:
+        """Make a node refuse all writes and send its pending changes at once, or end that."""
+        parameters = {"enabled": "true" if enabled else "false"}
+        node.api.ask("PUT", "/cutheal/drain", parameters, {IDENTITY_HEADER: node.plan.identity})
+
     def begin_again(self, node: Observed) -> str:
         """Reset a node with `POST /cutheal/reset`. Return "" when it is done, or the reason to retry."""
         try:

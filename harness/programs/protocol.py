@@ -287,6 +287,8 @@ class Program(Protocol):
       connect.
     - `resets_quickly = True`: a search resets the cluster between runs, instead of keeping its data.
     - `metrics(node)`: returns text that a failure's bundle stores for the node.
+    - `set_draining(node, enabled=)`: makes a node refuse writes. A removal calls it, and waits until the
+      node's view has nothing pending for its peers.
     """
 
     @property

@@ -12,7 +12,7 @@ from cutheal.nodecore.core.model.records import ServerStatus
 from cutheal.nodecore.core.naming.services import NO_CP
 from cutheal.nodecore.core.parts import NodeParts
 from cutheal.nodecore.core.persistent.requests import PersistentRequests
-from cutheal.nodecore.errors import BadRequest, NotImplementedYet, NotLoaded, OutcomeUnknown
+from cutheal.nodecore.errors import BadRequest, NotImplementedYet, NotLoaded, OutcomeUnknown, Unavailable
 
 
 class ClientHandler:
@@ -21,6 +21,7 @@ class ClientHandler:
     def __init__(self, parts: NodeParts) -> None:
         self._parts = parts
         self._cp = PersistentRequests(parts) if parts.has_cp else None
+        self._is_draining = False
 
     def would_forward(self, operation: operations.ClientOperation) -> bool:
         """Return whether another member is responsible for an operation."""
@@ -41,6 +42,10 @@ class ClientHandler:
                 return observer.state_of(parts, now, with_data=with_data)
             case operations.ReadMetrics():
                 return observer.metrics_of(parts)
+            case operations.SetDraining(enabled=enabled):
+                self._is_draining = enabled
+                parts.sync.expedite(now)
+                return answers.Done()
             case operations.ReadSwitches():
                 return parts.switches.current
             case operations.ResetNode():
@@ -52,6 +57,9 @@ class ClientHandler:
             case _ if not parts.load.loaded:
                 message = f"{parts.config.name} has not loaded its data yet: try another node, or retry later"
                 return answers.RefusedAnswer(NotLoaded.status, message)
+            case operation if self._is_draining and isinstance(operation, operations.DataWrite):
+                message = f"{parts.config.name} is leaving the cluster: retry later, or on another node"
+                return answers.RefusedAnswer(Unavailable.status, message)
             case operation if request.forwarded_by is None and (refusal := self._check_status(operation)):
                 return refusal
             case operation if self._cp and (cp_answer := self._cp.prepare(operation)):

@@ -33,7 +33,7 @@ def read_status(request: Request) -> records.ServerStatus:
 
 
 def run_command(
-    request: Request, operation: operations.ChangeSwitches | operations.ResetNode
+    request: Request, operation: operations.ChangeSwitches | operations.ResetNode | operations.SetDraining
 ) -> HttpResponse:
     """Execute an operation that has no result, and return `ok` or its error."""
     answer = request.backend.manager.execute(operation)

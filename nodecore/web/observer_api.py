@@ -50,6 +50,13 @@ def reset_node(request: Request) -> HttpResponse:
     return run_command(request, operations.ResetNode())
 
 
+def set_draining(request: Request) -> HttpResponse:
+    """Refuse all writes, also forwarded ones, and send the pending changes. `enabled=false` ends that."""
+    request.authenticate_peer()
+    enabled = parameters.flag(request.query_parameters(), "enabled", default=True)
+    return run_command(request, operations.SetDraining(enabled=enabled))
+
+
 def record_probe(request: Request) -> HttpResponse:
     """Record the CLOCK_MONOTONIC arrival time of the probe `id`."""
     probe_id = _validate_probe_id(parameters.required(request.query_parameters(), "id"))

@@ -187,6 +187,9 @@ _OBSERVER_ROUTES = {
     "GET /cutheal/state": Route(observer_api.node_state, optional=("data",), inline=True),
     "GET /cutheal/raft": Route(observer_api.raft_status, uses_core=False),
     "POST /cutheal/reset": Route(observer_api.reset_node, response_type=OK, errors=(403, 409)),
+    "PUT /cutheal/drain": Route(
+        observer_api.set_draining, optional=("enabled",), response_type=OK, errors=(403,)
+    ),
     "POST /cutheal/probe": Route(observer_api.record_probe, required=("id",), uses_core=False, inline=True),
     "GET /cutheal/probe": Route(observer_api.probe_arrivals, required=("id",), uses_core=False, inline=True),
     "PUT /cutheal/probe-dial": Route(

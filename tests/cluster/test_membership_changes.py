@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from cutheal import Instance
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.faults.schedule import Join, Schedule
@@ -90,6 +91,7 @@ def test_timeout_names_the_nodes_that_did_not_read_their_members_file(
         cluster.remove_node(cluster["s2"])  # type: ignore[arg-type]
     assert [node.name for node in cluster.nodes] == ["s1", "s2"]
     cluster.links.verify()
+    cluster["s2"].api.register(cluster.service_owned_by("s2"), Instance("10.0.0.1", 80))
     cluster.wait_converged(within_s=60)
 
 

@@ -25,7 +25,14 @@ from tests.integration.registrations import (
     wait_listed,
     wait_split,
 )
-from tests.integration.timing import CHECKSUMS, HEAL_WITHIN_S, SETTLE_S, STEADY_RING
+from tests.integration.timing import (
+    CHECKSUMS,
+    HEAL_WITHIN_S,
+    NO_SENDING,
+    NO_VERIFICATION,
+    SETTLE_S,
+    STEADY_RING,
+)
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.cluster(profile=DOCUMENTED)]
 
@@ -78,6 +85,18 @@ def test_removing_a_dead_node_drops_its_pending_changes(cluster: Cluster) -> Non
     assert [node.api.members().keys() for node in (s1, s2)] == [{s1.address, s2.address}] * 2
     cluster.wait_until(lambda: [node.api.state()["pending"] for node in (s1, s2)], [0, 0], within_s=20)
     wait_listed(cluster, "Waiting", [lasting(7)])
+
+
+@pytest.mark.requirement("R16", "R11")
+@in_both_profiles
+@pytest.mark.cluster(config=NO_SENDING | NO_VERIFICATION | STEADY_RING)
+def test_a_leaving_node_hands_over_the_writes_that_only_it_has(cluster: Cluster) -> None:
+    s1, s2, s3 = cluster.nodes
+    service = cluster.service_owned_by(s3)
+    register(cluster, s1, service, lasting(7))
+    assert knowing(cluster.nodes, service) == ["s3"]
+    cluster.remove_node(s3)
+    assert [node.api.instances(service) for node in (s1, s2)] == [[lasting(7)]] * 2
 
 
 @pytest.mark.requirement("R16", "R10")

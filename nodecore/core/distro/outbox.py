@@ -41,7 +41,7 @@ class Outbox(Struct):
     in_flight: Batch | None = None
     """The batch that has been sent but not acknowledged."""
     _retries_immediately: bool = False
-    """Whether the member became UP while the batch was in flight."""
+    """Whether the changes were expedited while the batch was in flight."""
 
     def __len__(self) -> int:
         if self.in_flight is None:
@@ -85,7 +85,7 @@ class Outbox(Struct):
     def requeue(self, now: float, retry_s: float) -> None:
         """Queue the failed batch again, except for keys that have newer changes.
 
-        It is due after `retry_s`, or immediately if the member became UP while it was in flight.
+        It is due after `retry_s`, or immediately if the changes were expedited while it was in flight.
         """
         batch, self.in_flight = self.in_flight, None
         if batch is None:
@@ -96,7 +96,7 @@ class Outbox(Struct):
         self._update_first_due()
 
     def expedite(self, now: float) -> None:
-        """Make all changes due immediately, because the member has become UP (R11)."""
+        """Make all changes due immediately, as when the member has become UP (R11)."""
         self._retries_immediately = True
         for pending in self._queue.values():
             pending.due = min(pending.due, now)

@@ -76,6 +76,11 @@ class SyncSender(Struct):
         """Send a member's queued changes immediately."""
         self._outboxes[member].expedite(now)
 
+    def expedite(self, now: float) -> None:
+        """Send all queued changes immediately."""
+        for outbox in self._outboxes.values():
+            outbox.expedite(now)
+
     def advance(self, now: float) -> None:
         """Send the batches that are due."""
         for member, outbox in self._outboxes.items():

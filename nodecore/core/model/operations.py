@@ -28,6 +28,12 @@ class ResetNode(Struct, frozen=True):
     """POST /cutheal/reset: discard all data and keep the members. See `observer.reset`."""
 
 
+class SetDraining(Struct, frozen=True, kw_only=True):
+    """PUT /cutheal/drain: refuse all writes and send the pending changes, before the node leaves."""
+
+    enabled: bool
+
+
 class ReadMembers(Struct, frozen=True):
     """GET /core/cluster/nodes and similar endpoints: list all members."""
 
@@ -267,8 +273,16 @@ NamingWrite = InstanceWrite | ServiceWrite
 """The `overriddenServerStatus` switch can make a node refuse naming reads, naming writes, or both."""
 
 RecordOperation = PutRecord | RemoveRecord | ReadRecord
+DataWrite = NamingWrite | PutRecord | RemoveRecord
 NodeOperation = (
-    ReadState | ResetNode | ReadMetrics | ReadSwitches | ChangeSwitches | ReadMembers | FindResponsible
+    ReadState
+    | ResetNode
+    | SetDraining
+    | ReadMetrics
+    | ReadSwitches
+    | ChangeSwitches
+    | ReadMembers
+    | FindResponsible
 )
 
 ClientOperation = NamingRead | NamingWrite | ListSubscribers | RecordOperation | NodeOperation | CpCompleted

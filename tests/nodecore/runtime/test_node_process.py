@@ -141,7 +141,7 @@ def test_standalone_node_with_cp_elects_itself(tmp_path: Path) -> None:
         assert node.terminate() == 0
 
 
-# Authorization of the reset endpoint.
+# Authorization of a reset and of a drain.
 
 RESET = "/cutheal/reset"
 
@@ -157,6 +157,20 @@ def test_reset_requires_the_peer_identity() -> None:
         assert (response.status, response.text) == (200, "ok")
         state = client("GET", "/cutheal/state").json()
     assert (state["services"], state["pending"], state["calls"], state["requests"]) == ({}, 0, 0, 0)
+
+
+@pytest.mark.endpoint("PUT /cutheal/drain")
+def test_a_draining_node_refuses_even_forwarded_writes_until_a_member_ends_that() -> None:
+    identity = {"X-Id": "secret"}
+    forwarded = identity | {"User-Agent": "Nacos-Server:1.4.2"}
+    with wsgi_client(node_config=config(identity_header="X-Id", identity_value="secret")) as client:
+        assert client("PUT", "/cutheal/drain").status == 403
+        assert client("POST", INSTANCE, A1).status == 200
+        assert client("PUT", "/cutheal/drain", headers=identity).status == 200
+        assert [client("POST", INSTANCE, A1, headers=sent).status for sent in ({}, forwarded)] == [503, 503]
+        assert client("GET", INSTANCE, A1).status == 200
+        assert client("PUT", "/cutheal/drain", {"enabled": "false"}, headers=identity).status == 200
+        assert client("POST", INSTANCE, A1).status == 200
 
 
 def test_reset_is_forbidden_without_a_configured_identity() -> None:
