@@ -4,6 +4,7 @@ import asyncio
 import socket
 import threading
 from contextlib import closing, suppress
+from time import monotonic
 from types import SimpleNamespace
 
 import psycopg
@@ -238,6 +239,13 @@ def test_a_client_that_connects_while_a_tool_of_cutheal_starts_is_still_a_client
     client = ForwardedConnection("redis1", accepted=2, port=6379, client_port=1, is_open=True, last_sent=4)
     tool = client._replace(accepted=3, client_port=2, is_open=False)
     assert own.others([client, tool]) == [client]
+
+
+def test_the_leader_of_redis_is_found_without_a_tool_that_could_be_taken_for_a_client(cluster):
+    own = cluster.parts.deployment.own_connections
+    since = monotonic()
+    assert cluster.leader().api.info("replication")["role"] == "master"
+    assert [run for node in cluster.nodes for run in own[node.name].tool_runs if run.since > since] == []
 
 
 @pytest.mark.parametrize("is_coroutine", [False, True])
