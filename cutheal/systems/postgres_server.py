@@ -285,10 +285,23 @@ class PostgresServer(WithConfigFile, WithAccount):
         primaries = [node for node in servers if node.api.is_primary()]
         if len(primaries) != 1:
             raise ServerError(f"{len(primaries)} servers are primaries")
-        if problem := self._missing_standbys([node.name for node in servers if node not in primaries]):
+        standbys = [node for node in servers if node not in primaries]
+        if problem := self._missing_standbys([node.name for node in standbys]):
             raise self._cannot_form(problem)
+        _end_retry_pauses(primaries[0], standbys)
         primaries[0].api.query(OWN_RULES + FLUSH)
-        primaries[0].api.query(WAIT_FOR_STANDBYS.format(standbys=len(servers) - 1))
+        primaries[0].api.query(WAIT_FOR_STANDBYS.format(standbys=len(standbys)))
+
+
+def _end_retry_pauses(primary: Node, standbys: Sequence[Node]) -> None:
+    """Make the standbys that do not stream connect now. Any reload does that, and no setting has to change.
+
+    A standby that has started before its primary would otherwise pause for five seconds, at each crash point.
+    """
+    streaming = dict(primary.api.query(OWN_RULES + STANDBY_POSITIONS))
+    for node in standbys:
+        if node.name not in streaming:
+            node.api.query(OWN_RULES + "SELECT pg_reload_conf()")
 
 
 def require_streaming(primary: Node, standbys: Sequence[Node]) -> None:
