@@ -169,7 +169,7 @@ class PostgresServer(WithConfigFile, WithAccount):
         leader.api.write()
 
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
-        flushed = dict(leader.api.query(OWN_RULES + STANDBY_POSITIONS))
+        flushed = _streaming_standbys(leader)
         standbys = {node: int(flushed.get(node.name, 0)) for node in others if self.serves_clients(node.name)}
         return standbys | {leader: int(leader.api.value("SELECT pg_current_wal_flush_lsn() - '0/0'"))}
 
@@ -293,12 +293,17 @@ class PostgresServer(WithConfigFile, WithAccount):
         primaries[0].api.query(WAIT_FOR_STANDBYS.format(standbys=len(standbys)))
 
 
+def _streaming_standbys(primary: Node) -> dict[str, str]:
+    """Return the name of each standby that a primary streams to, and how much log it has flushed."""
+    return dict(primary.api.query(OWN_RULES + STANDBY_POSITIONS))
+
+
 def _end_retry_pauses(primary: Node, standbys: Sequence[Node]) -> None:
     """Make the standbys that do not stream connect now. Any reload does that, and no setting has to change.
 
     A standby that has started before its primary would otherwise pause for five seconds, at each crash point.
     """
-    streaming = dict(primary.api.query(OWN_RULES + STANDBY_POSITIONS))
+    streaming = _streaming_standbys(primary)
     for node in standbys:
         if node.name not in streaming:
             node.api.query(OWN_RULES + "SELECT pg_reload_conf()")
@@ -306,7 +311,7 @@ def _end_retry_pauses(primary: Node, standbys: Sequence[Node]) -> None:
 
 def require_streaming(primary: Node, standbys: Sequence[Node]) -> None:
     """Raise ServerError unless one of some standbys has caught up with a primary, and follows it."""
-    streaming = dict(primary.api.query(OWN_RULES + STANDBY_POSITIONS))
+    streaming = _streaming_standbys(primary)
     if not any(node.name in streaming for node in standbys):
         raise ServerError(f"{primary.name} does not stream to {' or '.join(node.name for node in standbys)}")
 
