@@ -5,11 +5,12 @@ the compilation itself. A later build therefore resumes at the first unfinished 
 """
 
 import fcntl
+import glob
 import os
 import re
 import shutil
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from hashlib import sha256
 from pathlib import Path
@@ -46,25 +47,21 @@ COMPILER_LINE = re.compile(r"\s+CC\s+(\S+\.o)")
 class Progress:
     """Reports the current step at regular intervals, with the number of files that have been compiled."""
 
-    def __init__(self, report: OnProgress, log: Path) -> None:
+    def __init__(self, report: OnProgress) -> None:
         self._report = report
-        self._log = log
         self._step = ""
         self._step_started_s = self._reported_s = monotonic()
         self._compiled: set[str] = set()
-        if log.exists():
-            self._compiled.update(COMPILER_LINE.findall(log.read_text(errors="replace")))
 
-    def begin(self, step: str) -> None:
-        """Announce a step."""
+    def begin(self, step: str, compiled: Iterable[str] = ()) -> None:
+        """Announce a step, and count on from the object files that an interrupted build has left."""
         self._step = step
+        self._compiled = set(compiled)
         self._step_started_s = self._reported_s = monotonic()
         self._report(step)
 
     def record(self, line: str) -> None:
-        """Append a line of build output to the log, from which a resumed build recovers its count."""
-        with self._log.open("a", encoding="utf-8") as log:
-            log.write(line + "\n")
+        """Count the object file that a line of build output names."""
         self._compiled.update(COMPILER_LINE.findall(line))
 
     def report_if_due(self) -> None:
@@ -86,7 +83,7 @@ class KernelBuild:
         self._directory = directory
         self._tree = directory / "linux"
         self._report = report
-        self._progress = Progress(report, directory / "build.log")
+        self._progress = Progress(report)
         self._steps = StepRunner(
             environment={**os.environ, **REPRODUCIBLE_BUILD, "ARCH": "um", "LC_ALL": "C"},
             lock_fd=lock_fd,
@@ -149,7 +146,9 @@ class KernelBuild:
         partial_tree.rename(self._tree)
 
     def _compile(self) -> Path:
-        self._progress.begin("compiling the kernel")
+        self._progress.begin(
+            "compiling the kernel", glob.iglob("**/*.o", root_dir=self._tree, recursive=True)
+        )
         self._steps.run(["make", "olddefconfig"], self._tree)
         self._steps.run(["make", "vmlinux", f"-j{len(os.sched_getaffinity(0))}"], self._tree)  # type: ignore[attr-defined, unused-ignore]
         return self._tree / "vmlinux"

@@ -37,6 +37,12 @@ def test_build_resumes_after_the_installer_is_killed(tmp_path):
     assert project.compiled().count("first.o") == 1
 
 
+def test_resumed_build_counts_the_files_whose_output_was_never_read(tmp_path):
+    project = Project(tmp_path)
+    project.install(midway="touch unannounced.o; kill -KILL $INSTALLER")
+    assert "3 of about" in project.install().stderr
+
+
 def test_corrupt_tree_is_rebuilt_from_the_archive(tmp_path):
     project = Project(tmp_path)
     failed = project.install(midway="true > first.o; echo out of memory; exit 1")
