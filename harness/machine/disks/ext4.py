@@ -493,7 +493,7 @@ class Ext4File:
         freed: OldBlocks = {}
         for block in self._reader.data_blocks(start, stop):
             old = self.dirty.pop(block, None)
-            if block not in self._unmapped:
+            if block not in self._unmapped and not self._is_uninitialized(block):
                 old = self.stale.pop(block, old)
                 freed[block] = self._reader.read_block(block) if old is None else old
             if block in self._ordered:  # a commit before this change would have written the block

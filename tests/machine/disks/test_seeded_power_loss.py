@@ -138,6 +138,20 @@ def test_directory_changes_survive_as_a_prefix(disk: SimulatedDisk, tmp_path: Pa
     assert results == {"", "a", "ab", "abc"}
 
 
+def test_preallocated_blocks_that_were_only_read_are_no_loss(disk, tmp_path):
+    log = tmp_path / "backing" / "log"
+    log.write_bytes(b"x" * BLOCK)
+    content = disk.inodes.content(look_up(disk, "log"))
+    content.allocate(0, BLOCKS * BLOCK, 0)
+    disk.sync_all()
+    before = log.read_bytes()
+
+    content.truncate(0)
+
+    assert disk.lose_power(None).files["log"].blocks == 1
+    assert log.read_bytes() == before
+
+
 def paths_in(directory: Path) -> list[str]:
     return sorted(str(path.relative_to(directory)) for path in directory.rglob("*"))
 
