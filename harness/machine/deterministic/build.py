@@ -5,7 +5,6 @@ the compilation itself. A later build therefore resumes at the first unfinished 
 """
 
 import fcntl
-import glob
 import os
 import re
 import shutil
@@ -146,9 +145,8 @@ class KernelBuild:
         partial_tree.rename(self._tree)
 
     def _compile(self) -> Path:
-        self._progress.begin(
-            "compiling the kernel", glob.iglob("**/*.o", root_dir=self._tree, recursive=True)
-        )
+        compiled = (str(path.relative_to(self._tree)) for path in self._tree.rglob("*.o"))
+        self._progress.begin("compiling the kernel", compiled)
         self._steps.run(["make", "olddefconfig"], self._tree)
         self._steps.run(["make", "vmlinux", f"-j{len(os.sched_getaffinity(0))}"], self._tree)  # type: ignore[attr-defined, unused-ignore]
         return self._tree / "vmlinux"
