@@ -242,16 +242,20 @@ class Triggers:
         watch = make_watch(edges, selector, scope.port)
         if source is None:
             watch = structs.replace(watch, targets_of_any_host=tuple(targets))
-        open_watch = partial(MessageWatch, switch, watch, message, partial(_is_down, cluster))
+        open_watch = partial(MessageWatch, switch, watch, message, partial(_was_down, cluster))
         return Trigger(cluster, self._armed, event, None if target is None else targets[0], open_watch)
 
 
-def _is_down(cluster: ClusterParts, name: str) -> bool:
-    """Return whether an endpoint is a node whose processes have exited, and no other node shares its host."""
+def _was_down(cluster: ClusterParts, name: str, at: float) -> bool:
+    """Return whether an endpoint is a node that had exited at a time, and no other node shares its host."""
     if name in require_switch(cluster.deployment.links, "cluster.on_message()").hosts.guests.values():
         return False
-    conditions = [node.state.settled_condition() for node in cluster.nodes if node.name == name]
-    return any(condition not in (ProcessState.RUNNING, ProcessState.PAUSED) for condition in conditions)
+    state = next((node.state for node in cluster.nodes if node.name == name), None)
+    if state is None or state.settled_condition() in (ProcessState.RUNNING, ProcessState.PAUSED):
+        return False
+    # Another trigger may have killed it for the same message. Any other exit can be noticed late.
+    since, _ = state.conditions[-1]
+    return since <= at or since not in state.causes
 
 
 def _endpoint_name(cluster: ClusterParts, endpoint: Endpoint) -> str:

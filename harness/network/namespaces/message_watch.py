@@ -21,15 +21,15 @@ class MessageWatch:
         switch: The cluster's switch.
         watch: What the switch is to look for.
         message: What descriptions call it, such as "a message matching 'Vote'".
-        is_down: Returns whether an endpoint has exited, so that a message to it is no event.
+        was_down: Returns whether an endpoint had exited at a time, so that a message to it is no event.
     """
 
     def __init__(
-        self, switch: SwitchControl, watch: Watch, message: str, is_down: Callable[[str], bool]
+        self, switch: SwitchControl, watch: Watch, message: str, was_down: Callable[[str, float], bool]
     ) -> None:
         self._switch = switch
         self._message = message
-        self._is_down = is_down
+        self._was_down = was_down
         self._undeliverable_count = 0
         self._counts = WatchCounts()
         self._notifications = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -56,7 +56,7 @@ class MessageWatch:
         if self._counts.last_hit is None:
             return None
         source, target = self._counts.last_hit
-        if self._is_down(target):
+        if self._was_down(target, self._counts.last_hit_at):
             self._wait_for_next_match()
             return None
         return Event(target, f"before {target} received {self._message} from {source}")

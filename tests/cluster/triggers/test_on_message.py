@@ -7,6 +7,7 @@ import socket
 import pytest
 
 from cutheal import FaultNotApplied
+from cutheal.harness.network.namespaces.message_watch import MessageWatch
 from tests.cluster.triggers.traffic import assert_silent, connect, received, request, tell
 
 
@@ -160,6 +161,25 @@ def test_a_message_is_held_until_the_faults_of_all_its_triggers_are_active(share
         assert (s1.condition, s2.condition) == ("killed", "paused")
     assert s1.view().ready
     assert received(s1, mark) == []
+
+
+def test_a_trigger_fires_although_a_faster_one_has_killed_the_receiver(shared, monkeypatch):
+    s1, s2 = shared.nodes
+    poll = MessageWatch.poll
+
+    def poll_late(watch):
+        return None if "SLOW" in watch._message and s1.is_running else poll(watch)
+
+    monkeypatch.setattr(MessageWatch, "poll", poll_late)
+    with (
+        connect(shared) as client,
+        shared.on_message("SLOW").pause(s2) as slow,
+        shared.on_message("FAST").kill() as fast,
+    ):
+        client.sendall(b"FAST SLOW\n")
+        fast.wait()
+        slow.wait()
+        assert (s1.condition, s2.condition) == ("killed", "paused")
 
 
 def test_only_one_of_two_triggers_can_pause_the_same_node(shared):

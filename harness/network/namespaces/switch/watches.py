@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from msgspec import Struct
 
+from cutheal.execution.clock import monotonic
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.topology import Edge
 
@@ -64,6 +65,7 @@ class WatchCounts(Struct):
         hits: How many of those it has acted on.
         affected: The packets that it has dropped, rejected or held.
         last_hit: The source and the target of the latest hit.
+        last_hit_at: Its CLOCK_MONOTONIC time.
         samples: The first of the things that it has examined.
     """
 
@@ -72,6 +74,7 @@ class WatchCounts(Struct):
     hits: int = 0
     affected: int = 0
     last_hit: Edge | None = None
+    last_hit_at: float = 0.0
     samples: list[Sample] = []
 
 
@@ -103,5 +106,5 @@ class ActiveWatch:
         if counts.matches <= self.watch.after or counts.hits == self.watch.times:
             return False
         counts.hits += 1
-        counts.last_hit = edge
+        counts.last_hit, counts.last_hit_at = edge, monotonic()
         return True
