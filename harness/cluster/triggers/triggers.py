@@ -11,6 +11,7 @@ from msgspec import structs
 
 from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.triggers.actions import EVENT_NODE, FaultAction
@@ -24,7 +25,6 @@ from cutheal.harness.faults.model import Fault, NetworkFault, NodeFault
 from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.faults.selector import make_selector
 from cutheal.harness.faults.topology import one_way
-from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.modes import require_switch
 from cutheal.harness.network.namespaces.message_watch import MessageWatch
 from cutheal.harness.network.namespaces.selective_cuts import make_watch
@@ -251,7 +251,7 @@ def _was_down(cluster: ClusterParts, name: str, at: float) -> bool:
     if name in require_switch(cluster.deployment.links, "cluster.on_message()").hosts.guests.values():
         return False
     state = next((node.state for node in cluster.nodes if node.name == name), None)
-    if state is None or state.settled_condition() in (ProcessState.RUNNING, ProcessState.PAUSED):
+    if state is None or state.settled_condition() in UP:
         return False
     # Another trigger may have killed it for the same message. Any other exit can be noticed late.
     since, _ = state.conditions[-1]
