@@ -42,11 +42,22 @@ class Terminal:
         return found[0]
 
 
+def _pass_on_ctrl_d(descriptor: int) -> None:
+    """Make Ctrl-D an ordinary key for the terminal's driver.
+
+    While the prompt prints a line, the terminal is in its normal mode, where the driver consumes that key.
+    """
+    *modes, special_keys = termios.tcgetattr(descriptor)
+    special_keys[termios.VEOF] = os.fpathconf(descriptor, "PC_VDISABLE")
+    termios.tcsetattr(descriptor, termios.TCSANOW, [*modes, special_keys])
+
+
 @contextmanager
 def prompt_on_terminal(arguments: Sequence[str] = (), directory: Path | None = None) -> Iterator[Terminal]:
     """Run `cutheal up` for the duration of the block, and check that Ctrl-D then makes it exit with 0."""
     user_side, program_side = pty.openpty()
     termios.tcsetwinsize(user_side, (40, 150))
+    _pass_on_ctrl_d(program_side)
     environment = os.environ | {"TERM": "xterm", "PROMPT_TOOLKIT_NO_CPR": "1"}
     with subprocess.Popen(
         [*UP_COMMAND, *arguments],
