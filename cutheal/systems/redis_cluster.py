@@ -4,7 +4,7 @@ import re
 from binascii import crc_hqx
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
@@ -34,6 +34,12 @@ SHARDS = 3
 """Only primaries vote, so a majority needs three of them."""
 
 NO_QUORUM = "Redis Cluster replaces an empty primary only while the other two are connected"
+
+ATOMIC_CONFIG_SINCE = (7, 2)
+DAMAGED_CONFIG = (
+    "Before version 7.2, Redis Cluster overwrites nodes.conf in place. A power loss can damage that file, "
+    "and the node then refuses to start. No setting prevents that."
+)
 
 
 class Member(NamedTuple):
@@ -179,6 +185,10 @@ class RedisCluster(RedisServer):
             connect=partial(ShardClient, redis, self.password),
             ruled_out={"empty_node_meets_stale_node": NO_QUORUM},
         )
+        if self.installation().version < ATOMIC_CONFIG_SINCE:
+            losses = replicated.known_losses
+            text = f"{losses.get('power_loss', '')} {DAMAGED_CONFIG}".lstrip()
+            replicated = replace(replicated, known_losses={**losses, "power_loss": text})
         return Clients(connect=connect, store={"set": {**REDIS["set"], "add": add}}, replicated=replicated)
 
 

@@ -1,10 +1,13 @@
 """Crash points and power losses fail a ready-made system with an unsafe setting, and pass the safe one."""
 
+import os
+
 import pytest
 
 from cutheal import NodeDied
 from cutheal.harness.cluster.crash_points.run_log import CrashPointRuns
-from cutheal.systems import Etcd, Galera, MySQL, Postgres, Redis
+from cutheal.systems import Etcd, Galera, MySQL, Postgres, Redis, RedisCluster
+from cutheal.systems.redis_cluster import DAMAGED_CONFIG
 from cutheal.systems.redis_server import DAMAGED_TAIL, RedisServer
 from tests.systems.contract import require
 from tests.systems.fetched import ETCD_WITH_SNAPSHOT_BUG, ETCD_WITH_SNAPSHOT_FIX
@@ -19,6 +22,9 @@ from tests.systems.scenarios.test_replication import (
 pytestmark = [pytest.mark.slow, pytest.mark.needs_linux, pytest.mark.timeout(3600)]
 
 DURABLE_STORES = STORES | {"redis": Redis(nodes=3, settings=APPEND_ONLY)}
+REDIS_DAMAGE = {"Bad file format": DAMAGED_TAIL, "corrupted cluster config file": DAMAGED_CONFIG}
+"""What Redis logs when it does not start, and our explanation. The order of the points decides."""
+
 FREQUENT_SNAPSHOTS = {"snapshot-count": 300}
 
 BUDGETS_REAL_S = dict.fromkeys(["postgres", "patroni", "mysql", "galera", "mongodb"], 120)
@@ -52,12 +58,24 @@ def test_an_unsafe_setting_fails_and_is_named(cluster_factory, system, scenario,
 def test_a_store_with_the_advised_settings_passes(cluster_factory, store, scenario):
     system = DURABLE_STORES[store]
     if scenario == "power_loss" and isinstance(system, RedisServer):
-        with pytest.raises(NodeDied, match="Bad file format") as failure:
+        with pytest.raises(NodeDied, match="|".join(REDIS_DAMAGE)) as failure:
             check(cluster_factory, system, scenario)
-        assert DAMAGED_TAIL in words_of(failure)
+        words = words_of(failure)
+        assert all(explanation in words for logged, explanation in REDIS_DAMAGE.items() if logged in words)
     else:
         result = check(cluster_factory, system, scenario, budget_real_s=BUDGETS_REAL_S.get(store))
         assert result.verdict == "passed"
+
+
+@pytest.mark.parametrize("version", [None, "7.4"], ids=["installed", "7.4"])
+def test_redis_cluster_explains_a_damaged_config_only_if_it_overwrites_that_file(cluster_factory, version):
+    system = require(RedisCluster(version=version))
+    node = cluster_factory(program=system).nodes[0]
+    config = node.data_dir / "nodes.conf"
+    with config.open() as before:  # An open file keeps its inode from being used again.
+        node.api.call("CLUSTER", "SAVECONFIG")
+        is_overwritten = config.stat().st_ino == os.fstat(before.fileno()).st_ino
+    assert (DAMAGED_CONFIG in system.clients().replicated.known_losses["power_loss"]) == is_overwritten
 
 
 def test_etcd_without_the_fix_does_not_start_after_a_crash_in_a_snapshot(cluster_factory):
