@@ -4,7 +4,7 @@ import re
 from binascii import crc_hqx
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
@@ -182,13 +182,10 @@ class RedisCluster(RedisServer):
         replicated = self._replicated(
             ShardClient.call,
             {"failover": LOSS_IN_FAILOVER, "restart": LOSS_IN_RESTART},
+            damage=[DAMAGED_CONFIG] if self.installation().version < ATOMIC_CONFIG_SINCE else [],
             connect=partial(ShardClient, redis, self.password),
             ruled_out={"empty_node_meets_stale_node": NO_QUORUM},
         )
-        if self.installation().version < ATOMIC_CONFIG_SINCE:
-            losses = replicated.known_losses
-            text = f"{losses.get('power_loss', '')} {DAMAGED_CONFIG}".lstrip()
-            replicated = replace(replicated, known_losses={**losses, "power_loss": text})
         return Clients(connect=connect, store={"set": {**REDIS["set"], "add": add}}, replicated=replicated)
 
 

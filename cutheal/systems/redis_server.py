@@ -232,9 +232,13 @@ class RedisServer(WithConfigFile, WithAccount):
         call: Callable[..., Any],
         losses: Mapping[str, str],
         left_out: Sequence[str] = (),
+        damage: Sequence[str] = (),
         **options: Any,
     ) -> ReplicatedStore:
-        """Return the store for replication checks. `call` sends the words of a command over a connection."""
+        """Return the store for replication checks. `call` sends the words of a command over a connection.
+
+        `damage` explains the files, other than the log, that a power loss can leave unreadable.
+        """
         is_durable = self._appends
         if is_durable:
             losses = {event: text for event, text in losses.items() if event != "restart"}
@@ -249,7 +253,9 @@ class RedisServer(WithConfigFile, WithAccount):
             other = [] if is_durable else [LOSS_WITHOUT_LOG]
             losses = {**losses, "power_loss": " ".join([*other, LOSS_IN_REWRITE])}
         if is_durable and self._setting("aof-load-corrupt-tail-max-size") in (None, 0, "0"):
-            losses = {**losses, "power_loss": f"{losses.get('power_loss', '')} {DAMAGED_TAIL}".lstrip()}
+            damage = [DAMAGED_TAIL, *damage]
+        if damage:
+            losses = {**losses, "power_loss": " ".join([losses.get("power_loss", ""), *damage]).lstrip()}
         return ReplicatedStore(
             functions={
                 "write": lambda client, key, value: call(client, "SET", key, value),
