@@ -17,7 +17,7 @@ USERS = [0, NOBODY] if os.getuid() == 0 else [os.getuid()]
 if not Path(DEVICE).exists():
     pytest.skip("this kernel has no FUSE", allow_module_level=True)
 # An unprivileged user needs access to the device, this Python and this checkout, which may be in root's home.
-REQUIRED_PATHS = Path(sys.executable), Path(sys.executable).resolve(), Path(__file__)
+REQUIRED_PATHS = Path(sys.executable), Path(sys.executable).resolve(), Path(os.__file__), Path(__file__)
 IS_WORLD_ACCESSIBLE = Path(DEVICE).stat().st_mode & 0o006 == 0o006 and all(
     directory.stat().st_mode & 0o001 for path in REQUIRED_PATHS for directory in path.parents
 )
