@@ -15,7 +15,8 @@ What survives a power loss in the cases that docs/reference/disk-model.md leaves
   does.
 - An `fsync` of an unchanged file keeps nothing more than before.
 - After a file has replaced another, a sync of only the directory leaves the zeros, until the next commit.
-- An overwrite with `O_DIRECT` is kept by any sync or commit on the disk.
+- An overwrite with `O_DIRECT` is kept by any sync or commit on the disk. So is unsynced data that has been
+  read with `O_DIRECT`, because the kernel writes it back first.
 - A file that was truncated and rewritten, and is still open, is empty once anything else has been synced.
 - 5 s after a hole was punched, its whole blocks are gone. Partial blocks at the edges may keep their old
   bytes, as on Linux 7.3.
@@ -161,6 +162,7 @@ class Ext4Journal:
 
     def commit(self) -> None:
         """Make the running transaction durable. A writeback that has started completes just too late."""
+        self.flush_drive()
         for file in self._files_in_transaction:
             file.on_commit()
         committed = self.changes
@@ -434,8 +436,10 @@ class Ext4File:
         return written
 
     def send_to_drive(self, offset: int, length: int) -> None:
-        """Model O_DIRECT for a range that was just written. It stays in the drive's cache until a flush."""
-        blocks = set(range(offset // BLOCK, _block_count(offset + length)))
+        """Model O_DIRECT: the dirty blocks of the range go to the drive, which caches them until a flush."""
+        blocks = self.dirty.keys() & range(offset // BLOCK, _block_count(offset + length))
+        if not blocks:
+            return
         self._ordered |= blocks - self._unmapped
         self.write_back(blocks & self._unmapped)  # The commit that maps these flushes the drive first.
         self._journal.direct_files.add(self)

@@ -105,8 +105,11 @@ class FuseOperations:
         self._inodes.content(request.node_id).model.close()
 
     def _read(self, request: Request) -> bytes:
-        offset, size = fuse.READ_IN.unpack_from(request.body)
-        return os.pread(self._inodes.content(request.node_id).open_fd(), size, offset)
+        offset, size, _ = fuse.READ_IN.unpack_from(request.body)
+        content = self._inodes.content(request.node_id)
+        if request.is_direct_read():
+            content.model.send_to_drive(offset, size)
+        return os.pread(content.open_fd(), size, offset)
 
     def _write(self, request: Request) -> bytes:
         offset, size, open_flags = fuse.WRITE_IN.unpack_from(request.body)
@@ -201,7 +204,7 @@ class FuseOperations:
         return os.fsencode(os.readlink("", dir_fd=self._fd(request)))
 
     def _readdir(self, request: Request) -> bytes:
-        offset, size = fuse.READ_IN.unpack_from(request.body)
+        offset, size, _ = fuse.READ_IN.unpack_from(request.body)
         return self._listings.read(request.node_id, offset, size)
 
     def _getattr(self, request: Request) -> bytes:

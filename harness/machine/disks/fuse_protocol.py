@@ -98,7 +98,7 @@ _FOPEN_KEEP_CACHE = 1 << 1
 # Each layout skips the fields that a disk does not use. The comments name the others.
 IN_HEADER = struct.Struct("<4xI2Q2I8x")  # opcode, unique, nodeid, uid, gid
 OUT_HEADER = struct.Struct("<IiQ")  # len, error, unique
-READ_IN = struct.Struct("<8xQI20x")  # offset, size
+READ_IN = struct.Struct("<8xQI12xI4x")  # offset, size, flags
 WRITE_IN = struct.Struct("<8xQI12xI4x")  # offset, size, flags
 WRITE_FLAGS_IN = struct.Struct("<20xI")  # write_flags
 WRITE_OUT = struct.Struct("<I4x")  # size
@@ -145,6 +145,13 @@ class Request(Struct):
     uid: int
     gid: int
     body: memoryview
+
+    def is_direct_read(self) -> bool:
+        """Return whether this reads a file with `O_DIRECT`."""
+        if self.opcode != Opcode.READ:
+            return False
+        _, _, open_flags = READ_IN.unpack_from(self.body)
+        return bool(open_flags & os.O_DIRECT)  # type: ignore[attr-defined, unused-ignore]
 
     def modified_ids(self) -> tuple[int, ...]:
         """Return the node IDs of the existing inodes whose modification time the request may change."""

@@ -173,6 +173,12 @@ class Replayer:
             os.pwrite(file, aligned, offset)
         os.close(file)
 
+    def _read_direct(self, name: str, offset: int) -> None:
+        file = os.open(name, os.O_RDONLY | os.O_DIRECT)
+        with mmap.mmap(-1, 4096) as aligned:
+            os.preadv(file, [aligned], offset)
+        os.close(file)
+
     def _start_write_back(self, slot: int) -> None:
         """Do what the kernel does by itself after 30 s."""
         LIBC.sync_file_range(self._file(slot), ctypes.c_long(0), ctypes.c_long(0), WRITE_WITHOUT_WAIT)

@@ -21,6 +21,9 @@ PREPARE = [("open", 0, "f", "new"), ("write", 0, 0, 5000, "o"), ("close", 0), ("
 WRITE_NEW = [("open", 0, "new", "new"), ("write", 0, 0, 6000, "n")]
 REPLACE = [("close", 0), ("rename", "new", "f")]
 APPEND = [("open", 0, "f", "old"), ("write", 0, 5000, 6000, "n")]
+OVERWRITE = [("open", 0, "f", "old"), ("write", 0, 0, 5000, "n")]
+READ_DIRECT = ("read_direct", "f", 0)
+SYNC_OTHER = [("open", 1, "other", "new"), ("fsync", 1)]
 SYNC_NAMES = ("sync_directory", ".")
 CASES = {
     "replace": [*WRITE_NEW, *REPLACE],
@@ -39,6 +42,7 @@ CASES = {
     "attributes_and_sync_directory": [("chmod", "f", 0o755), ("setxattr", "f", "2"), SYNC_NAMES],
     "direct_append": [("write_direct", "f", 8192, "d")],
     "direct_overwrite": [("write_direct", "f", 0, "d")],
+    "direct_read": [*OVERWRITE, READ_DIRECT],
 }
 
 
@@ -94,6 +98,21 @@ def test_a_state_keeps_its_part_of_the_unsynced_work(replayer, case, state, cont
 
 
 def test_a_sync_of_another_file_flushes_a_direct_write_from_the_drive(replayer):
-    other = [("open", 1, "other", "new"), ("fsync", 1)]
-    program = [*other, *CASES["direct_overwrite"], ("fdatasync", 1)]
+    program = [*SYNC_OTHER, *CASES["direct_overwrite"], ("fdatasync", 1)]
     assert json.loads(left_by_model(replayer, program, "nothing"))["f"] == [1, "'d' to 4096", "'o' to 5000"]
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        [*OVERWRITE, READ_DIRECT, *SYNC_OTHER],
+        [*OVERWRITE, SYNC_NAMES, READ_DIRECT, ("mkdir", "d"), SYNC_NAMES],
+        [*WRITE_NEW, ("read_direct", "new", 0), *SYNC_OTHER],
+        [READ_DIRECT, *OVERWRITE, *SYNC_OTHER],
+    ],
+    ids=["overwritten", "committed", "new", "written_later"],
+)
+def test_a_direct_read_first_sends_the_unsynced_blocks_in_its_range_to_the_drive(replayer, program):
+    assert json.loads(left_by_model(replayer, program, "nothing")) == json.loads(
+        left_by_ext4(replayer, program)
+    )

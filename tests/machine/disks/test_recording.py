@@ -269,6 +269,22 @@ def test_data_whose_sync_has_failed_is_lost_although_a_later_sync_succeeds(machi
             assert (machine.backing / "a").read_bytes() == content
 
 
+@pytest.mark.parametrize(("flags", "content"), [("os.O_DIRECT", b"\2"), ("0", b"\1")])
+def test_a_direct_read_before_a_sync_of_another_file_saves_unsynced_data(machine, flags, content):
+    with new_recording(machine) as recording:
+        with prepared(machine, [("write", 0, 0, 1, 1)]) as execute:
+            recording.start(RecordingLimits())
+            execute("write", 0, 0, 1, 2)
+        machine.run(
+            f"import mmap, os; os.readv(os.open('a', {flags}), [mmap.mmap(-1, 4096)]); "
+            "os.fsync(os.open('other', os.O_CREAT | os.O_WRONLY))"
+        )
+        time = monotonic()
+        assert recording.finish(is_down=True) == []
+        recording.restore(time, "nothing")
+        assert (machine.backing / "a").read_bytes() == content
+
+
 def test_unsynced_data_survives_a_restart_but_not_a_later_power_loss(machine):
     with new_recording(machine) as recording:
         with prepared(machine, []) as execute:

@@ -26,7 +26,7 @@ ENTRY_OPCODES = fuse.CREATING_OPCODES | {Opcode.LOOKUP, Opcode.LINK}
 """The replies to these begin with a node ID, to which the kernel then has a reference."""
 
 _LOGGED_OPCODES = STEP_OPCODES | ENTRY_OPCODES | {Opcode.RELEASE}
-"""A close changes no file, but it may start a writeback."""
+"""A close changes no file, but it may start a writeback. A read with `O_DIRECT` is logged for that reason."""
 
 _SYNCING_OPCODES = frozenset({SYNC_ALL, Opcode.FSYNC, Opcode.FSYNCDIR, Opcode.WRITE})
 
@@ -109,7 +109,7 @@ class Recorder:
         self, handler: Callable[[Request], bytes | None], request: Request, mount_owner: tuple[int, int]
     ) -> bytes:
         """Execute a request and log it. Return the body of the reply. Raises the handler's OSError."""
-        if request.opcode not in _LOGGED_OPCODES and request.opcode != SYNC_ALL:
+        if not (request.opcode in _LOGGED_OPCODES or request.opcode == SYNC_ALL or request.is_direct_read()):
             return handler(request) or b""
         truncates = self._names.will_truncate(request)
         try:
