@@ -183,6 +183,7 @@ class Ext4Journal:
 
     def commit_first(self, count: int) -> None:
         """Make the first changes durable, as if a commit had happened before the others."""
+        self.flush_drive()
         for file in self._files_in_transaction:
             file.write_ordered_blocks()
         committed, self.changes = self.changes[:count], self.changes[count:]

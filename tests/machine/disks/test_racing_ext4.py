@@ -116,3 +116,10 @@ def test_a_direct_read_first_sends_the_unsynced_blocks_in_its_range_to_the_drive
     assert json.loads(left_by_model(replayer, program, "nothing")) == json.loads(
         left_by_ext4(replayer, program)
     )
+
+
+def test_no_state_commits_a_later_change_without_the_blocks_of_a_direct_read(replayer):
+    program = [*OVERWRITE, ("mkdir", "d"), SYNC_NAMES, READ_DIRECT, ("mkdir", "later")]
+    states = [json.loads(left_by_model(replayer, program, seed)) for seed in SEEDS[:30]]
+    # The second block is outside of the range that was read, so the disk may have either version of it.
+    assert {state["f"][1] for state in states if "later" in state} == {"'n' to 4096", "'n' to 5000"}
