@@ -35,6 +35,8 @@ class Nat:
         self.cluster, self.ip = cluster, next(NAT_IPS)
         self.forwarder = cluster.links.forwarder_of(cluster.nodes[0].name, "NAT")
         self.url = cluster.primary_url.replace(cluster.primary_address.host, self.ip)
+        # With one source for all events, a repeated port would be rewritten, and its client refused.
+        subprocess.run(["ip", "route", "add", "local", self.ip, "dev", "lo", "src", self.ip], check=True)
         self.run("add table service")
         self.run("add chain service translate { type nat hook output priority -100; }")
         self.run("add chain service dead { type filter hook input priority 0; }")
