@@ -326,7 +326,8 @@ def test_debians_file_starts_unchanged(cluster_factory, system):
         (Postgres, "include '{}'", "synchronous_commit = off"),
         # Debian's Redis keeps no log, so it promises nothing that a further line could break.
         (Redis, "include {}\nappendonly yes\nappendfsync always", "appendfsync no"),
-        (MySQL, "!include {}\n[mysqld]", "innodb_flush_log_at_trx_commit = 0"),
+        # MariaDB's recovery rolls back the last commit if the binary log has lost it.
+        (MySQL, "!include {}\n[mysqld]\nsync_binlog = 1", "innodb_flush_log_at_trx_commit = 0"),
         (Etcd, "name: default\ndata-dir:\nsnapshot-count: 10000", "unsafe-no-fsync: true"),
     ],
     ids=["postgres", "redis", "mysql", "etcd"],
